@@ -19,6 +19,8 @@ type dirHandle struct {
 	node *node
 	dir  xlator.Dir
 
+	knownLoss recovery.KnownLoss
+
 	mu         sync.Mutex
 	entries    []fop.Dirent // fetched from offset from on, not yet given to the kernel
 	from       uint64
@@ -85,7 +87,9 @@ func (b *Bridge) OpenDir(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenO
 	if err != nil {
 		return status(err)
 	}
-	b.dirs.put(out.Fh, &dirHandle{node: n, dir: r.Dir})
+	h := &dirHandle{node: n, dir: r.Dir}
+	b.client.OpenedDir(n.gfid, &h.knownLoss)
+	b.dirs.put(out.Fh, h)
 	b.memory.NoteOpened(recovery.Opened{IsDir: true, Number: out.Fh, GFID: n.gfid})
 	b.accessed(n, in.Flags)
 	return gofuse.OK
@@ -274,5 +278,5 @@ func (b *Bridge) FsyncDir(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 		return gofuse.OK
 	}
 	q := &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}
-	return status(b.client.FsyncDir(background, h.node.gfid, h.dir, q))
+	return status(b.client.FsyncDir(background, h.node.gfid, h.dir, &h.knownLoss, q))
 }

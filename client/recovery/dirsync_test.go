@@ -105,7 +105,8 @@ func TestFsyncOfDirectoryWithOfflineSet(t *testing.T) {
 			other.watchers.Tell(xlator.Event{Kind: kind})
 		}
 		time.Sleep(reconnectTime) // until then its set may not be in use
-		if err := s.c.FsyncDir(background, dir.gfid, withOfflineSet{}, &fop.FsyncReq{Req: anyone()}); err != want {
+		err := s.c.FsyncDir(background, dir.gfid, withOfflineSet{}, &KnownLoss{}, &fop.FsyncReq{Req: anyone()})
+		if err != want {
 			t.Errorf("fsync of %s: %v, want %v", dir.Name().Name, err, want)
 		}
 	}

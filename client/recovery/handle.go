@@ -19,7 +19,8 @@ type Handle struct {
 	Flags uint32      // of open(2)
 
 	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
-	knownLoss, closedWithLoss atomic.Uint64
+	knownLoss      KnownLoss
+	closedWithLoss atomic.Uint64
 	// appendedAt is when this process last began an append, in Unix seconds, or 0.
 	appendedAt atomic.Int64
 	// rollbacks is what Client.rollbacks was then.
@@ -27,11 +28,11 @@ type Handle struct {
 }
 
 // Opened is called when a program has opened a file. It will not hear of losses that were reported before.
-func (c *Client) Opened(h *Handle) { c.losses.opened(h) }
+func (c *Client) Opened(h *Handle) { c.losses.opened(h.Inode.gfid, &h.knownLoss) }
 
 // TakeLoss returns the error of a lost change that has not been reported through h yet, or nil. The front end calls it
 // before each write.
-func (c *Client) TakeLoss(h *Handle) error { return c.losses.tellThrough(h) }
+func (c *Client) TakeLoss(h *Handle) error { return c.losses.tellThrough(h.Inode.gfid, &h.knownLoss) }
 
 // PeekLoss is TakeLoss for the end of a close or unlock. It spares readers, and does not use the error up.
 func (c *Client) PeekLoss(h *Handle) error { return c.losses.tellAtClose(h) }

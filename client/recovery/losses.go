@@ -20,7 +20,7 @@ import (
 //	rename        if it is not told, and is the renamed file's         yes
 //
 // Close alone does not use the error up: exec closes files, too, and ignores what it is answered. A lost namespace
-// operation is also a loss of its directory, which fsync tells.
+// operation is also a loss of its directory, which fsync tells in the same way.
 
 // mostLosses bounds losses.byGFID. Beyond it the older half is forgotten, or goes to the lostFilter if it is untold.
 const mostLosses = 1 << 16
@@ -180,14 +180,17 @@ func (t *losses) tell(g fop.GFID) error {
 	return l.errno
 }
 
-// tellThrough returns the error of a loss that the open file has not told of yet, else nil.
-func (t *losses) tellThrough(h *Handle) error {
-	l := t.last(h.Inode.gfid)
-	if l.number <= h.knownLoss.Load() {
+// A KnownLoss is the number of the last loss that an open file or directory need not tell of any more.
+type KnownLoss struct{ atomic.Uint64 }
+
+// tellThrough returns the error of a loss of g that an open file or directory has not told of yet, else nil.
+func (t *losses) tellThrough(g fop.GFID, known *KnownLoss) error {
+	l := t.last(g)
+	if l.number <= known.Load() {
 		return nil
 	}
-	h.knownLoss.Store(l.number)
-	t.markTold(h.Inode.gfid, l.number)
+	known.Store(l.number)
+	t.markTold(g, l.number)
 	return l.errno
 }
 
@@ -201,10 +204,10 @@ func (t *losses) tellAtClose(h *Handle) error {
 	return l.errno
 }
 
-// opened keeps a new open file from telling of what a program knows already.
-func (t *losses) opened(h *Handle) {
-	if l := t.last(h.Inode.gfid); l.told {
-		h.knownLoss.Store(l.number)
+// opened keeps a new open file or directory from telling of what a program knows already.
+func (t *losses) opened(g fop.GFID, known *KnownLoss) {
+	if l := t.last(g); l.told {
+		known.Store(l.number)
 	}
 }
 

@@ -289,11 +289,15 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 	return r, nil
 }
 
-// FsyncDir makes the directory g durable, which is open as d. It reports a lost namespace operation once.
+// OpenedDir is told that the directory g has been opened. known belongs to that open directory, for FsyncDir.
+func (c *Client) OpenedDir(g fop.GFID, known *KnownLoss) { c.losses.opened(g, known) }
+
+// FsyncDir makes the directory g durable, which is open as d. It reports a lost namespace operation once for each time
+// that g is open, since several programs may be saving files there.
 //
 // It passes over an offline set, unless that may have one of this client's unsynced changes. It cannot if it was
 // offline before the first of them, or if each was synced as it was made.
-func (c *Client) FsyncDir(ctx context.Context, g fop.GFID, d xlator.Dir, q *fop.FsyncReq) error {
+func (c *Client) FsyncDir(ctx context.Context, g fop.GFID, d xlator.Dir, known *KnownLoss, q *fop.FsyncReq) error {
 	u, last := c.unsynced.get(g)
 	q.EverySet = u.change != 0 && !c.opts.Sync && !c.opts.DirSync &&
 		(u.inherited || c.opts.Connections.lostSince(u.disconnects))
@@ -301,5 +305,5 @@ func (c *Client) FsyncDir(ctx context.Context, g fop.GFID, d xlator.Dir, q *fop.
 	if err == nil {
 		c.unsynced.remove(last, g)
 	}
-	return cmp.Or(c.losses.tell(g), err)
+	return cmp.Or(c.losses.tellThrough(g, known), err)
 }

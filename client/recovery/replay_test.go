@@ -161,8 +161,8 @@ func TestLostUnlinkSparesWriters(t *testing.T) {
 	s := newSite(t)
 	a := s.replayLostCopy()
 	h := &Handle{Inode: a, Flags: syscall.O_WRONLY}
-	s.c.losses.opened(h)
-	if e := s.c.losses.tellThrough(h); e != nil {
+	s.c.losses.opened(h.Inode.gfid, &h.knownLoss)
+	if e := s.c.losses.tellThrough(h.Inode.gfid, &h.knownLoss); e != nil {
 		t.Errorf("a file that lacks nothing, opened afterwards: write fails with %v", e)
 	}
 }

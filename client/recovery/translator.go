@@ -362,7 +362,9 @@ func (t *translator) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenRepl
 func (t *translator) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	r, err := retry(ctx, t, q.GFID, q, t.Child.Opendir)
 	if err == nil {
-		r.Dir = &openDir{r.Dir, t, q.GFID, t.table.hold(q.GFID, &r.Iatt)}
+		d := &openDir{Dir: r.Dir, t: t, gfid: q.GFID, n: t.table.hold(q.GFID, &r.Iatt)}
+		t.c.OpenedDir(q.GFID, &d.knownLoss)
+		r.Dir = d
 	}
 	return r, err
 }

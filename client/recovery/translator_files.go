@@ -233,6 +233,8 @@ type openDir struct {
 	t    *translator
 	gfid fop.GFID
 	n    *heldInode
+
+	knownLoss KnownLoss
 }
 
 func (d *openDir) Close() error {
@@ -261,6 +263,6 @@ func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.Readdi
 
 func (d *openDir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	return retry(ctx, d.t, d.gfid, q, func(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
-		return &fop.Empty{}, d.t.c.FsyncDir(ctx, d.gfid, d.Dir, q)
+		return &fop.Empty{}, d.t.c.FsyncDir(ctx, d.gfid, d.Dir, &d.knownLoss, q)
 	})
 }
