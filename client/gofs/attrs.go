@@ -1,12 +1,9 @@
 package gofs
 
 import (
-	"bytes"
 	"io/fs"
 	"math"
 	"path"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -37,6 +34,16 @@ func describe(name string, info *fs.FileInfo) action {
 		*info = &fileInfo{path.Base(name), c.device, *a}
 		return nil
 	}
+}
+
+// Access returns nil if the user may do all that mode has of unix.R_OK, W_OK and X_OK to a file, as access(2) does.
+func (v *Volume) Access(name string, mode uint32) error {
+	return v.onInode("access", name, follow, func(c call, a *fop.Iatt) error {
+		if mode > 7 {
+			return fs.ErrInvalid
+		}
+		return c.view.Access(c.ctx, new(c.req()), a.GFID, uint16(mode))
+	})
 }
 
 // Chmod sets the permissions, and the setuid, setgid and sticky bits.
@@ -121,104 +128,4 @@ func (c call) setattr(q *fop.SetattrReq) error {
 		q.Req = c.req()
 		return c.changed(c.view.Setattr(c.ctx, q))
 	})
-}
-
-// GetXattr returns the value of an extended attribute, such as "user.color". If there is none, the error is ENODATA.
-func (v *Volume) GetXattr(name, attr string) (value []byte, err error) {
-	err = v.onInode("getxattr", name, follow, getXattr(attr, &value))
-	return value, err
-}
-
-// GetXattr is Volume.GetXattr for an open file.
-func (f *File) GetXattr(attr string) (value []byte, err error) {
-	err = f.onInode("getxattr", getXattr(attr, &value))
-	return value, err
-}
-
-func getXattr(attr string, value *[]byte) action {
-	return onXattr(attr, func(c call, a *fop.Iatt) error {
-		r, err := c.view.Getxattr(c.ctx, &fop.GetxattrReq{Req: c.req(), GFID: a.GFID, Name: attr})
-		if err != nil {
-			return err
-		}
-		found, ok := fop.XattrOf(r.Xattrs, attr)
-		if *value = bytes.Clone(found); !ok {
-			return syscall.ENODATA
-		}
-		return nil
-	})
-}
-
-// ListXattr returns the sorted names of the extended attributes that the user may read.
-func (v *Volume) ListXattr(name string) (attrs []string, err error) {
-	err = v.onInode("listxattr", name, follow, listXattr(&attrs))
-	return attrs, err
-}
-
-// ListXattr is Volume.ListXattr for an open file.
-func (f *File) ListXattr() (attrs []string, err error) {
-	err = f.onInode("listxattr", listXattr(&attrs))
-	return attrs, err
-}
-
-func listXattr(attrs *[]string) action {
-	return func(c call, a *fop.Iatt) error {
-		if a.Flags&fop.IattNoXattrs != 0 {
-			return nil
-		}
-		r, err := c.view.Getxattr(c.ctx, &fop.GetxattrReq{Req: c.req(), GFID: a.GFID})
-		if err != nil {
-			return err
-		}
-		for _, x := range r.Xattrs {
-			*attrs = append(*attrs, x.Name)
-		}
-		slices.Sort(*attrs)
-		return nil
-	}
-}
-
-// SetXattr creates or replaces an extended attribute. Its name has at most 255 bytes, and its value at most 64 KiB.
-func (v *Volume) SetXattr(name, attr string, value []byte) error {
-	return v.onInode("setxattr", name, follow, setXattr(attr, value))
-}
-
-// SetXattr is Volume.SetXattr for an open file.
-func (f *File) SetXattr(attr string, value []byte) error {
-	return f.onInode("setxattr", setXattr(attr, value))
-}
-
-func setXattr(attr string, value []byte) action {
-	return onXattr(attr, func(c call, a *fop.Iatt) error {
-		if len(value) > 64<<10 {
-			return syscall.E2BIG
-		}
-		return c.dirs.with(c.ctx, a.GFID, a.GFID, func() error {
-			return c.changed(c.view.Setxattr(c.ctx, &fop.SetxattrReq{Req: c.req(), GFID: a.GFID,
-				Xattrs: []fop.Xattr{{Name: attr, Value: bytes.Clone(value)}}}))
-		})
-	})
-}
-
-// RemoveXattr removes an extended attribute. If there is none, the error is ENODATA.
-func (v *Volume) RemoveXattr(name, attr string) error {
-	return v.onInode("removexattr", name, follow, removeXattr(attr))
-}
-
-// RemoveXattr is Volume.RemoveXattr for an open file.
-func (f *File) RemoveXattr(attr string) error { return f.onInode("removexattr", removeXattr(attr)) }
-
-func removeXattr(attr string) action {
-	return onXattr(attr, func(c call, a *fop.Iatt) error {
-		q := &fop.RemovexattrReq{Req: c.req(), GFID: a.GFID, Names: []string{attr}}
-		return c.changed(c.view.Removexattr(c.ctx, q))
-	})
-}
-
-// onXattr returns act, or a refusal if attr cannot be the name of an extended attribute.
-func onXattr(attr string, act action) action {
-	if attr == "" || len(attr) > 255 || strings.Contains(attr, "\x00") {
-		return func(call, *fop.Iatt) error { return fs.ErrInvalid }
-	}
-	return act
 }

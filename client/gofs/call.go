@@ -14,8 +14,12 @@ import (
 // A call is one call of a program while it is under way.
 type call struct {
 	*conn
+	*manner
 	ctx context.Context
 }
+
+func (v *Volume) call() call { return call{v.conn, &v.manner, v.ctx} }
+func (f *File) call() call   { return call{f.open.conn, f.open.manner, f.ctx} }
 
 // req returns the header of a request that the program makes now.
 func (c call) req() fop.Req {
@@ -69,7 +73,7 @@ func (g *gate) admit(c call, do func(call) error) error {
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(g.life, func() { cancel(fs.ErrClosed) })()
-	return call{c.conn, ctx}.run(do)
+	return call{c.conn, c.manner, ctx}.run(do)
 }
 
 // close interrupts the calls and waits for them. It reports whether the gate was open.
@@ -92,7 +96,7 @@ func (v *Volume) do(do func(call) error) error {
 	if !v.isValid() {
 		return fs.ErrInvalid
 	}
-	return v.conn.calls.admit(call{v.conn, v.ctx}, func(c call) (err error) {
+	return v.conn.calls.admit(v.call(), func(c call) (err error) {
 		for range mostWalks {
 			if c.ctx.Err() != nil {
 				return syscall.EINTR

@@ -36,11 +36,17 @@ func (v *Volume) ReadDir(name string) ([]fs.DirEntry, error) {
 // ReadDir implements fs.ReadDirFile. The entries are in no particular order, and their Info usually costs no request.
 // While a part of a distributed volume is offline, a listing pauses like any other call, and then fails with
 // ErrUnreachable.
-func (f *File) ReadDir(n int) (entries []fs.DirEntry, err error) {
+func (f *File) ReadDir(n int) ([]fs.DirEntry, error) { return f.readDir(n, true) }
+
+// ScanDir is ReadDir for a program that needs little more than names and types. It spares the servers the reading of
+// each inode, so an entry's Info may cost a request.
+func (f *File) ScanDir(n int) ([]fs.DirEntry, error) { return f.readDir(n, false) }
+
+func (f *File) readDir(n int, withAttributes bool) (entries []fs.DirEntry, err error) {
 	err = f.inTurn("readdir", func(c call) error {
-		dir := &Volume{c.conn, f.open.gfid, f.ctx}
+		dir := &Volume{c.conn, f.open.gfid, f.ctx, *c.manner}
 		for n <= 0 || len(entries) < n {
-			e, err := f.open.nextEntry(c)
+			e, err := f.open.nextEntry(c, withAttributes)
 			if err == io.EOF && (n <= 0 || len(entries) > 0) {
 				break
 			} else if err != nil {
@@ -54,7 +60,7 @@ func (f *File) ReadDir(n int) (entries []fs.DirEntry, err error) {
 }
 
 // nextEntry advances the listing. It returns io.EOF at the end.
-func (f *openFile) nextEntry(c call) (*fop.Dirent, error) {
+func (f *openFile) nextEntry(c call, withAttributes bool) (*fop.Dirent, error) {
 	if f.dir == nil {
 		return nil, syscall.ENOTDIR
 	}
@@ -63,7 +69,8 @@ func (f *openFile) nextEntry(c call) (*fop.Dirent, error) {
 		if c.ctx.Err() != nil {
 			return nil, syscall.EINTR
 		}
-		r, err := f.dir.Readdirp(c.ctx, &fop.ReaddirpReq{Req: c.req(), Off: l.next, Size: listBytes, Plus: true})
+		r, err := f.dir.Readdirp(c.ctx,
+			&fop.ReaddirpReq{Req: c.req(), Off: l.next, Size: listBytes, Plus: withAttributes})
 		if err != nil {
 			return nil, err
 		}

@@ -61,6 +61,7 @@
 //	fs.ErrClosed      the File or its Volume has been closed
 //	fs.ErrInvalid     a malformed URL, or an argument such as a negative offset
 //	ErrUnreachable    too few servers have answered in time
+//	ErrChanged        the condition of RenameOver or RemoveSame does not hold
 //	ErrLocked         TryLock has met a conflicting lock
 //	ErrLockLost       another program may have had the File's lock
 //	syscall.ENOSPC    the volume is full

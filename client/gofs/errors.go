@@ -21,6 +21,10 @@ const (
 	ErrLockLost    = syscall.EBADFD
 )
 
+// ErrChanged matches the error of RenameOver and RemoveSame if the name is not that of the expected file. The call has
+// had no effect.
+var ErrChanged = errors.New("another file has the name now")
+
 var errEscapes = also{errors.New("the path leads out of the top directory"), syscall.EXDEV}
 
 // also makes an error match another one, without changing its message.

@@ -33,13 +33,14 @@ type File struct {
 
 // openFile is what the Files from one OpenFile share.
 type openFile struct {
-	conn  *conn
-	name  string
-	flag  int
-	gfid  fop.GFID
-	file  xlator.File // nil for a directory
-	dir   xlator.Dir  // nil for a file
-	owner fop.LkOwner
+	conn   *conn
+	manner *manner
+	name   string
+	flag   int
+	gfid   fop.GFID
+	file   xlator.File // nil for a directory
+	dir    xlator.Dir  // nil for a file
+	owner  fop.LkOwner
 
 	beside fop.GFID    // the original of CreateBeside
 	shares atomic.Bool // a copy into it has shared blocks
@@ -75,7 +76,7 @@ func (f *File) attempt(op string, do func(call) error) error {
 	if !f.isValid() {
 		return pathError(op, f.Name(), fs.ErrInvalid)
 	}
-	return pathError(op, f.Name(), f.open.calls.admit(call{f.open.conn, f.ctx}, do))
+	return pathError(op, f.Name(), f.open.calls.admit(f.call(), do))
 }
 
 // do makes a call on the file.
@@ -283,7 +284,7 @@ func (f *File) Truncate(size int64) error {
 }
 
 // Sync makes a file's data and attributes durable, or the names in a directory. If a change has been lost it fails, but
-// only once: a Sync that succeeds after EIO does not bring the data back.
+// only once for each File: a Sync that succeeds after EIO does not bring the data back.
 func (f *File) Sync() error {
 	return f.do("sync", func(c call) (err error) {
 		if q := (&fop.FsyncReq{Req: c.req()}); f.open.dir != nil {
@@ -302,7 +303,7 @@ func (f *File) Close() error {
 		return pathError("close", f.Name(), fs.ErrInvalid)
 	}
 	o := f.open
-	return pathError("close", o.name, o.conn.calls.admit(call{o.conn, f.ctx}, func(c call) error {
+	return pathError("close", o.name, o.conn.calls.admit(f.call(), func(c call) error {
 		if !o.calls.close() {
 			return fs.ErrClosed
 		}

@@ -85,3 +85,32 @@ func IsSnapshotDir(info fs.FileInfo, dirID string) bool {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	return err == nil && ok && st.Ino == snapdir.HiddenIn(dir).Ino()
 }
+
+// SameFile reports whether two infos from this package describe the same file, as os.SameFile does for local ones.
+func SameFile(a, b fs.FileInfo) bool {
+	x, okX := a.(*fileInfo)
+	y, okY := b.(*fileInfo)
+	return okX && okY && x.device == y.device && x.a.GFID == y.a.GFID
+}
+
+// LastWriter returns the Volume.Writer of the client that has last changed a regular file's data or attributes, and the
+// Unix time of that by its clock. No program can set them, so they reveal a change after which the mtime was put back.
+// Both are 0 if the file has not changed since it was created, or if the volume has features.ctime off.
+func LastWriter(info fs.FileInfo) (writer, second uint32) {
+	if i, ok := info.(*fileInfo); ok {
+		return i.a.Writer.Writer(), uint32(i.a.Writer)
+	}
+	return 0, 0
+}
+
+// Writer returns the random name of this connection in the results of LastWriter. It is not 0.
+func (v *Volume) Writer() uint32 {
+	if !v.isValid() {
+		return 0
+	}
+	return v.conn.writer
+}
+
+// UploadMark is in the hidden names under which the S3 server keeps unfinished uploads, such as ".NAME.gofs-s3-ID". The
+// trash keeps nothing that has such a name, or is below one.
+const UploadMark = fop.UploadMark

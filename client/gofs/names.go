@@ -104,7 +104,10 @@ func (v *Volume) Link(oldname, newname string) error {
 
 // Rename moves oldname to newname, and atomically replaces a file there. Like os.Rename, it fails with EEXIST if
 // newname is a directory. It also fails if oldname has lost a write that no call has reported yet.
-func (v *Volume) Rename(oldname, newname string) error {
+func (v *Volume) Rename(oldname, newname string) error { return v.rename(oldname, newname, nil) }
+
+// rename is Rename, or RenameOver if it expects an inode under the new name. That is zero for none.
+func (v *Volume) rename(oldname, newname string, expected *fop.GFID) error {
 	return linkError("rename", oldname, newname, v.do(func(c call) error {
 		from, err := c.find(v.top, oldname, noFollow)
 		if err != nil {
@@ -116,6 +119,8 @@ func (v *Volume) Rename(oldname, newname string) error {
 			return err
 		case to.inode.IsDir():
 			return syscall.EEXIST
+		case expected != nil && *expected != to.inode.GFID:
+			return ErrChanged
 		case from.name == "" || slices.Contains(to.dirs, from.inode.GFID):
 			return syscall.EINVAL
 		case from.inode.IsDir() && to.inode.Known(), !from.inode.IsDir() && to.dirOnly:
@@ -127,8 +132,12 @@ func (v *Volume) Rename(oldname, newname string) error {
 			return nil
 		}
 		return c.dirs.with(c.ctx, from.dir(), to.dir(), func() error {
-			return c.changed(c.view.Rename(c.ctx, &fop.RenameReq{Req: c.req(), OldParent: from.dir(),
-				OldName: from.name, NewParent: to.dir(), NewName: to.name}))
+			q := &fop.RenameReq{Req: c.req(), OldParent: from.dir(), OldName: from.name, NewParent: to.dir(),
+				NewName: to.name}
+			if expected != nil {
+				return c.renameOver(q, *expected)
+			}
+			return c.changed(c.view.Rename(c.ctx, q))
 		})
 	}))
 }
@@ -175,7 +184,7 @@ func (v *Volume) removeContents(name string) (first error) {
 		return err
 	}
 	defer dir.Close()
-	for below := (&Volume{v.conn, dir.open.gfid, v.ctx}); ; {
+	for below := (&Volume{v.conn, dir.open.gfid, v.ctx, v.manner}); ; {
 		entries, err := dir.ReadDir(1)
 		if err == io.EOF {
 			return first

@@ -41,7 +41,8 @@ func (v *Volume) open(f *openFile, perm fs.FileMode) (*File, error) {
 	if err := v.do(func(c call) error {
 		err := f.openAt(c, v.top, perm)
 		if err == nil {
-			f.conn, f.owner, f.turn = c.conn, fop.LkOwner(c.owners.Add(1)), make(chan struct{}, 1)
+			f.conn, f.manner = c.conn, c.manner
+			f.owner, f.turn = fop.LkOwner(c.owners.Add(1)), make(chan struct{}, 1)
 			f.calls.open()
 			c.files.Store(f, nil)
 		}

@@ -7,8 +7,10 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,17 +44,31 @@ type Options struct {
 	// CacheBytes bounds the cache of names, attributes and small files. Zero means 64 MiB. Buffered writes take up to
 	// 128 MiB more.
 	CacheBytes int64
+	// NoSnapshots leaves the virtual directories .snaps out, so that the program sees only the present.
+	NoSnapshots bool
+
+	// Label is the program's name in "gofs top". By default it is that of the executable.
+	Label string
+	// RunDir is the run directory of this machine's daemon, if that is not /run/gofs.
+	RunDir string
 
 	// Log gets the events of the connection, and the paths of lost writes and conflict files. Nil discards them.
 	Log *slog.Logger
 }
 
-// A Volume is a directory tree that is reached through a connection. Those that WithContext and Sub return share the
-// connection, and need no Close of their own.
+// A Volume is a directory tree that is reached through a connection. Those that WithContext, As,
+// WithoutSymlinks and Sub return share the connection, and need no Close of their own.
 type Volume struct {
 	conn *conn
 	top  fop.GFID
 	ctx  context.Context
+	manner
+}
+
+// A manner is how a Volume makes its calls, and the Files that it opens.
+type manner struct {
+	user    fop.Caller
+	noLinks bool // a symbolic link that a path leads through is an error
 }
 
 // bufferBytes bounds the changes that have not been sent. They are in memory up to three times.
@@ -63,7 +79,7 @@ type conn struct {
 	url    string
 	graph  *volume.Volume
 	view   *permit.View // graph, with the permission checks that a mount's kernel would make
-	user   fop.Caller
+	writer uint32       // its name in writer stamps
 	umask  uint32
 	device uint32    // st_dev of all files
 	dirs   *dirLocks // nil without Options.WriteBack
@@ -89,7 +105,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*Volume, error) {
 	if opts = cmp.Or(opts, &Options{}); ctx == nil || opts.CacheBytes < 0 {
 		return nil, pathError("dial", url, fs.ErrInvalid)
 	}
-	c := &conn{url: url, user: processUser(), umask: processUmask(), newGFID: recovery.NewGFIDSource()}
+	c := &conn{url: url, writer: rand.Uint32() | 1, umask: processUmask(), newGFID: recovery.NewGFIDSource()}
 	if c.graph, err = connect(ctx, c.config(u, opts), opts.Invitation); err != nil {
 		return nil, pathError("dial", url, err)
 	}
@@ -98,22 +114,22 @@ func Dial(ctx context.Context, url string, opts *Options) (*Volume, error) {
 	if c.calls.open(); opts.WriteBack {
 		c.dirs = &dirLocks{held: map[fop.GFID]chan struct{}{}}
 	}
-	return &Volume{c, c.graph.Root(), context.Background()}, nil
+	return &Volume{c, c.graph.Root(), context.Background(), manner{user: processUser()}}, nil
 }
 
 // config translates the arguments of Dial.
 func (c *conn) config(u URL, opts *Options) volume.Config {
 	credential, writeBack := opts.Credential, opts.WriteBack
-	if dir, err := os.UserConfigDir(); err == nil && credential == "" && c.user.UID != 0 {
+	if dir, err := os.UserConfigDir(); err == nil && credential == "" && os.Geteuid() != 0 {
 		credential = filepath.Join(dir, "gofs", "client.json")
 	}
 	c.closeWaits.Store(!writeBack)
 	return volume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
 		Subdir: strings.TrimRight(u.Path, "/"), Credential: credential, CacheBytes: opts.CacheBytes, Log: opts.Log,
-		OwnTrash: true,
+		OwnTrash: true, NoSnapDir: opts.NoSnapshots, Label: opts.Label, RunDir: opts.RunDir,
 		Recovery: &recovery.Options{CloseWaits: &c.closeWaits, FinishAttempts: true, SyncGivesUp: true,
-			Lineage: recovery.OneProgram,
-			Hard:    opts.OutageTimeout < 0, BufferBytes: bufferBytes,
+			Lineage: recovery.OneProgram, Writer: c.writer,
+			Hard: opts.OutageTimeout < 0, BufferBytes: bufferBytes,
 			OutageTimeout: cmp.Or(max(opts.OutageTimeout, 0), recovery.DefaultOutageTimeout)},
 		FrontEnd: volume.FrontEnd{CloseWaits: &c.closeWaits, Holds: c.isOpen, OnSettings: func(s volume.Settings) {
 			c.closeWaits.Store(!writeBack || s.WriteBack == "never" || s.StrictWriteOrdering)
@@ -169,7 +185,28 @@ func (v *Volume) WithContext(ctx context.Context) *Volume {
 	if v == nil {
 		return nil
 	}
-	return &Volume{v.conn, v.top, ctx}
+	return &Volume{v.conn, v.top, ctx, v.manner}
+}
+
+// As returns the same tree for a server that acts for another user: that user's permissions apply to its calls, and to
+// those of the files that it opens, and the user owns what it creates.
+func (v *Volume) As(uid, gid uint32, groups ...uint32) *Volume {
+	if v == nil {
+		return nil
+	}
+	other := *v
+	other.user = fop.Caller{UID: uid, GID: gid, Groups: slices.Clone(groups), PID: v.user.PID}
+	return &other
+}
+
+// WithoutSymlinks returns the same tree, but its calls fail with ELOOP where they would follow a symbolic link.
+func (v *Volume) WithoutSymlinks() *Volume {
+	if v == nil {
+		return nil
+	}
+	other := *v
+	other.noLinks = true
+	return &other
 }
 
 // Sub returns the tree below a directory, as os.Root.OpenRoot does. It follows the directory if that is renamed.
@@ -179,7 +216,7 @@ func (v *Volume) Sub(dir string) (sub *Volume, err error) {
 		if !a.IsDir() {
 			return syscall.ENOTDIR
 		}
-		sub = &Volume{v.conn, a.GFID, v.ctx}
+		sub = &Volume{v.conn, a.GFID, v.ctx, v.manner}
 		return nil
 	})
 	return sub, err
@@ -215,12 +252,12 @@ func (v *Volume) Close() (err error) {
 		f.(*openFile).calls.close()
 	}
 	if c.changes.Load() != c.synced.Load() {
-		if err = (call{c, v.ctx}).run(call.sync); err != nil {
+		if err = v.call().run(call.sync); err != nil {
 			err = fmt.Errorf("some changes may be lost: %w", err)
 		}
 	}
 	for f := range c.files.Range {
-		err = cmp.Or(err, call{c, v.ctx}.run(f.(*openFile).release))
+		err = cmp.Or(err, v.call().run(f.(*openFile).release))
 	}
 	return pathError("close", c.url, cmp.Or(err, c.graph.Close()))
 }

@@ -50,7 +50,7 @@ func (c call) walk(top fop.GFID, name string, last lastLink) (*place, error) {
 		case err != nil:
 			return nil, err
 		case p.inode.Type == fop.TypeLink && (rest != "" || last == follow):
-			if links++; links > maxSymlinks {
+			if links++; links > maxSymlinks || c.noLinks {
 				return nil, syscall.ELOOP
 			}
 			if rest, err = c.expand(p, rest); err != nil {

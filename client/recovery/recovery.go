@@ -68,6 +68,8 @@ type Options struct {
 	// Lineage is nil, a lost lock stops only the I/O through its own file.
 	Lineage func(fop.Caller) []Program
 
+	// Writer is the client's name in writer stamps, a random odd number, if the front end has to know it.
+	Writer uint32
 	// FinishAttempts is for NewTranslator. With it, the end of a context interrupts only pauses and waits for locks, as
 	// a signal does on a mount, and not an attempt that is under way.
 	FinishAttempts bool
@@ -178,7 +180,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 	}
 	c.inUse, c.endUse = context.WithCancel(inUse)
 	c.secret, c.requester = c.memory.secret(), c.memory.requester()
-	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
+	c.writer = cmp.Or(opts.Writer, uint32(receipt.ClientOf(c.secret))) | 1
 	c.replayLog.init()
 	c.names.seed = maphash.MakeSeed()
 	c.holders.byProgram, c.holders.byInode = map[Program]*holder{}, map[fop.GFID][]lockedFile{}

@@ -42,9 +42,9 @@ type Volume struct {
 	crashes uint64
 }
 
-// New starts a Volume.
+// New starts a Volume at the newest feature level.
 func New(t Test) *Volume {
-	v := &Volume{t: t, def: volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(), Replica: 3}}
+	v := &Volume{t: t, def: volgen.Volume{Name: "v", Level: feature.Newest, ID: fop.NewGFID().String(), Replica: 3}}
 	for i := range v.def.Replica {
 		v.def.Bricks = append(v.def.Bricks,
 			volgen.Brick{ID: fmt.Sprint("v-client-", i), Host: "127.0.0.1", Path: fmt.Sprint("/", i)})

@@ -66,6 +66,14 @@ func HandlePath(brick string, g GFID) string {
 	return filepath.Join(brick, HiddenDir, s[:2], s[2:4], s)
 }
 
+// UploadMark is in the names under which the S3 server keeps unfinished uploads, such as ".NAME.gofs-s3-ID".
+const UploadMark = ".gofs-s3-"
+
+// IsUpload reports whether a name is one of those.
+func IsUpload(name string) bool {
+	return strings.HasPrefix(name, ".") && strings.Contains(name, UploadMark)
+}
+
 // IsReserved reports whether applications may not create a name. That holds for every kind of volume, since any of them
 // may get more bricks, or be geo-replicated to another kind.
 func IsReserved(name string) bool {

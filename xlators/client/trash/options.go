@@ -41,13 +41,14 @@ func parseOptions(opts xlator.Options) (o options, err error) {
 }
 
 // excludes reports whether a pattern covers the path with these names. One with a wildcard and no slash matches any
-// of the names. Any other matches the path from the volume's root, or a directory on it, as in GlusterFS.
+// of the names. Any other matches the path from the volume's root, or a directory on it, as in GlusterFS. What the S3
+// server discards of an upload has never been anybody's file.
 func (o *options) excludes(names []string) bool {
 	matches := func(pattern, name string) bool {
 		ok, _ := path.Match(pattern, name) // volume set has checked it
 		return ok
 	}
-	return slices.ContainsFunc(o.patterns, func(pattern string) bool {
+	return slices.ContainsFunc(names, fop.IsUpload) || slices.ContainsFunc(o.patterns, func(pattern string) bool {
 		if !strings.Contains(pattern, "/") && strings.ContainsAny(pattern, "*?[") {
 			return slices.ContainsFunc(names, func(name string) bool { return matches(pattern, name) })
 		}

@@ -194,11 +194,14 @@ func (t *translator) replace(ctx context.Context, q fop.RenameReq) (_ *fop.Renam
 				return nil, err
 			}
 		}
-		if exact.Replaces = r.file.GFID; exact.Replaces.IsZero() && !r.refused {
+		if !q.Replaces.IsZero() && q.Replaces != r.file.GFID && !r.refused {
+			r.undo(ctx, nil)
+			return nil, fop.ErrUnexpected
+		} else if exact.Replaces = cmp.Or(q.Replaces, r.file.GFID); exact.Replaces.IsZero() && !r.refused {
 			exact.Flags = fop.RenameNoReplace
 		}
 		reply, err := t.Child.Rename(ctx, &exact)
-		if !fop.IsUnexpected(err) && fop.Errno(err) != syscall.EEXIST {
+		if !fop.IsUnexpected(err) && fop.Errno(err) != syscall.EEXIST || !q.Replaces.IsZero() {
 			t.finishRename(ctx, &q, r, reply, err)
 			return reply, err
 		}

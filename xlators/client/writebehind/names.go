@@ -318,7 +318,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 
 // bufferUnlink buffers an Unlink, or returns nil if it must be synchronous.
 func (b *writeBehind) bufferUnlink(q *fop.UnlinkReq) *fop.RemoveReply {
-	if !q.Was.Known() || q.Was.IsDir() || q.OnlyLinkto || q.NotLast {
+	if !q.Was.Known() || q.Was.IsDir() || q.OnlyLinkto || q.NotLast || !q.GFID.IsZero() && q.GFID != q.Was.GFID {
 		return nil
 	}
 	b.beforeBuffering(&q.Req, q.Parent)

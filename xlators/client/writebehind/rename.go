@@ -91,7 +91,8 @@ func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 // bufferRename buffers a Rename, or returns nil if it must be synchronous. It handles only regular files with one link.
 func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	plain := func(a *fop.Iatt) bool { return a.Type == fop.TypeReg && a.Nlink == 1 }
-	if q.Flags != 0 || !plain(&q.Was) || !q.NameFree && !plain(&q.Over) || q.Over.GFID == q.Was.GFID {
+	if q.Flags != 0 || !plain(&q.Was) || !q.NameFree && !plain(&q.Over) || q.Over.GFID == q.Was.GFID ||
+		q.CheckConditions(q.Was.Type, q.Over.GFID) != nil {
 		return nil
 	}
 	b.beforeBuffering(&q.Req, q.OldParent, q.NewParent)
