@@ -1,0 +1,222 @@
+package bucket
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/versity/versitygw/s3err"
+
+	"github.com/gofs/gofs/client/gofs"
+)
+
+// S3 has no directories, so those that an upload has to make are marked as implied, and go with their last object.
+// One that was made on a mount stays, since it may have permissions or a quota. So does one that is an object itself.
+//
+// Nothing is locked. An upload that finds its directory gone makes it again, and its draft then keeps it from going.
+//
+// In this package the path of a directory is "" for the top, and otherwise ends in a slash.
+
+// impliedXattr marks an implied directory.
+const impliedXattr = "user.gofs.s3.implied"
+
+// A directory is one whose names are being changed.
+type directory struct {
+	*gofs.Volume // the tree below it
+	bucket       *Bucket
+	path         string
+	// handle is open before the first change. Otherwise another request's sync could take the report of its loss.
+	handle *gofs.File
+}
+
+// openDirectory opens a directory of v, which is the bucket's tree or root.
+func (b *Bucket) openDirectory(v *gofs.Volume, dir string) (*directory, error) {
+	sub, err := v.Sub("/" + dir)
+	if err != nil {
+		return nil, err
+	}
+	handle, err := sub.As(0, 0).OpenFile(".", os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, err
+	}
+	return &directory{sub, b, dir, handle}, nil
+}
+
+func (d *directory) close() { d.handle.Close() }
+
+// sync makes the changes durable, and the path to the directory.
+func (d *directory) sync() error {
+	err := d.handle.Sync()
+	if isGone(err) && d.path != "" { // it has been pruned, which is durable only with its parent
+		return d.bucket.syncParent(d.path)
+	}
+	for dir := d.path; err == nil && dir != ""; dir, _ = split(dir) {
+		err = d.bucket.syncName(dir)
+	}
+	return err
+}
+
+// syncName makes a directory's name durable. It may be new, and whoever has made it may never sync it.
+func (b *Bucket) syncName(dir string) error {
+	info, err := b.root.Lstat(dir)
+	if isNoObject(err) {
+		return b.syncParent(dir)
+	} else if err != nil || b.memory.durable.Contains(inodeOf(info)) {
+		return err
+	}
+	if err = b.syncParent(dir); err == nil {
+		b.memory.durable.Add(inodeOf(info), struct{}{})
+	}
+	return err
+}
+
+// syncParent syncs the nearest directory above dir that exists.
+func (b *Bucket) syncParent(dir string) error {
+	above, _ := split(dir)
+	parent, err := b.openDirectory(b.root, above)
+	if err == nil {
+		err = parent.handle.Sync()
+		parent.close()
+	}
+	if isNoObject(err) && above != "" {
+		return b.syncParent(above)
+	}
+	return err
+}
+
+// createIn opens a directory of v, and has create make a name in it. If the directory does not exist, or goes
+// meanwhile, it has mkdir make what is missing of it, and starts again. The caller closes the directory.
+func (b *Bucket) createIn(v *gofs.Volume, dir string, mkdir func(dir string) error,
+	create func(*directory) error) (*directory, error) {
+	for range mostTries {
+		d, err := b.openDirectory(v, dir)
+		if err == nil {
+			if err = create(d); err == nil {
+				return d, nil
+			}
+			d.close()
+		}
+		if isGone(err) && dir != "" {
+			err = unlessGone(makeAll(dir, mkdir))
+		}
+		if err != nil {
+			return nil, explainPath(err)
+		}
+	}
+	return nil, errContended()
+}
+
+func makeAll(dir string, mkdir func(dir string) error) error {
+	err := mkdir(dir)
+	if above, _ := split(dir); isGone(err) && above != "" {
+		if err = makeAll(above, mkdir); err == nil {
+			err = mkdir(dir)
+		}
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return err
+}
+
+// makeImplied makes a directory for the user's object.
+func (b *Bucket) makeImplied(dir string) error {
+	if err := b.tree.Mkdir(dir, 0o777); err != nil {
+		return err
+	}
+	return b.root.SetXattr(dir, impliedXattr, []byte("1"))
+}
+
+// explainPath turns the error of a path at which no object can be created into S3's.
+func explainPath(err error) error {
+	switch {
+	case errors.Is(err, syscall.ENOTDIR):
+		return s3err.GetAPIError(s3err.ErrObjectParentIsFile)
+	case errors.Is(err, syscall.ELOOP):
+		return refusal("InvalidArgument", "The key leads through a symbolic link, and those are not followed.")
+	}
+	return err
+}
+
+// prune removes a directory and its parents as far as they are implied and empty. What it fails to remove is left to
+// the sweep.
+func (b *Bucket) prune(dir string) {
+	for ; dir != ""; dir, _ = split(dir) {
+		names, err := b.root.ListXattr(dir)
+		if err != nil || !slices.Contains(names, impliedXattr) || slices.Contains(names, recordXattr) ||
+			b.root.Remove(dir) != nil {
+			return
+		}
+	}
+}
+
+// mayChange returns nil if the user may create and remove the names in a directory, or could make it.
+func (b *Bucket) mayChange(dir string) error {
+	const writeAndSearch = 3
+	err := b.tree.Access("/"+dir, writeAndSearch)
+	if above, _ := split(dir); isNoObject(err) && dir != "" {
+		return b.mayChange(above)
+	}
+	return err
+}
+
+// putDirectory makes a directory an object.
+func (b *Bucket) putDirectory(key string, meta Meta, when Condition) (*Object, error) {
+	old, info, err := look(b.tree, key, key)
+	if err != nil {
+		return nil, err
+	} else if err := when.check(old); err != nil {
+		return nil, err
+	} else if info != nil && !info.IsDir() {
+		return nil, s3err.GetAPIError(s3err.ErrObjectParentIsFile)
+	}
+	r := record{Mtime: time.Now().UnixNano(), Meta: meta}
+	d, err := b.createIn(b.tree, key, b.makeImplied, func(d *directory) error {
+		if err := b.mayChange(key); err != nil {
+			return err
+		}
+		return b.store(d.handle, r)
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer d.close()
+	return &Object{Key: key, Modified: time.Now(), Digest: Digest{ETag: emptyETag}, Version: nullVersion}, d.sync()
+}
+
+// deleteDirectory removes a directory if it is empty, and otherwise makes it cease to be an object.
+func (b *Bucket) deleteDirectory(key string, when Condition) error {
+	old, info, err := look(b.tree, key, key)
+	if err != nil {
+		return err
+	} else if err := when.check(old); err != nil || info == nil || !info.IsDir() {
+		return err
+	}
+	above, _ := split(key)
+	if err := b.mayChange(above); err != nil {
+		return err
+	}
+	if err = unlessGone(b.tree.Remove(key)); err == nil {
+		err = b.syncParent(key)
+		b.prune(above)
+		return err
+	} else if !errors.Is(err, syscall.ENOTEMPTY) {
+		return err
+	} else if old == nil {
+		return nil
+	}
+	d, err := b.openDirectory(b.tree, key)
+	if err != nil {
+		return unlessGone(err)
+	}
+	defer d.close()
+	if err := d.RemoveXattr(".", recordXattr); err != nil && !errors.Is(err, syscall.ENODATA) {
+		return unlessGone(err)
+	}
+	err = d.sync()
+	b.prune(key) // its last object may have been deleted meanwhile
+	return err
+}
