@@ -146,6 +146,33 @@ func TestS3CertificatesAreFromThePoolsAuthority(t *testing.T) {
 	}
 }
 
+func TestS3ShowsTheOperatorsCertificate(t *testing.T) {
+	n, servers := nodesWithS3(t, 204, 1)
+	createPhotos(n[0])
+	file := filepath.Join(n[0].dir, "own.pem")
+	install := func(c mgmt.S3Certificate) {
+		if err := os.WriteFile(file, []byte(c.Chain+c.Key), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	awaitShown := func(c mgmt.S3Certificate) {
+		eventually(t, func() string {
+			if shown := servers[0].config.Load().Certificates; len(shown) != 1 || shown[0] != c {
+				return "the server has other certificates than the operator's"
+			}
+			return ""
+		})
+	}
+	pairs := servers[0].config.Load().Certificates // any two will do
+	install(pairs[0])
+	n[0].kill()
+	n[0].configure = func(c *Config) { c.Web.Certificate = file }
+	n[0].start()
+	awaitShown(pairs[0])
+	install(pairs[1])
+	awaitShown(pairs[1])
+}
+
 // checkS3ConfigRefused fails unless the daemon refuses to give c the configuration, or to let it watch that.
 func checkS3ConfigRefused(t *testing.T, c *mgmt.Client, err error) {
 	t.Helper()

@@ -91,7 +91,7 @@ func TestStrayOfVolumeStoppedAtStart(t *testing.T) {
 	awaitCall(t, "Drive")
 	commit(t, b.pool, &store.Command{StopVolume: &store.VolumeChange{Name: "v"}})
 	b.driving.Unlock()
-	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, child.NFSPath, "/b"}) {
+	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, child.NFSPath, child.S3Path, "/b"}) {
 		t.Errorf("the strays that were stopped: %v", procs.stopped)
 	}
 }

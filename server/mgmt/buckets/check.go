@@ -70,7 +70,7 @@ func cleanPath(dir, snapshots string) (string, error) {
 	dir = path.Clean("/" + dir)
 	for i, name := range strings.Split(dir[1:], "/") {
 		if name == ".snaps" || name == snapshots && name != "" ||
-			i == 0 && slices.Contains([]string{fop.TrashName, ".shard", fop.HiddenDir}, name) {
+			i == 0 && slices.Contains([]string{fop.TrashName, fop.ShardDirName, fop.HiddenDir}, name) {
 			return "", mgmt.BadRequest("%s belongs to the volume itself, and cannot be a bucket or hold one; choose "+
 				"another directory", name)
 		}
