@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/placement"
 	"github.com/gofs/gofs/tests/tier"
@@ -60,10 +61,11 @@ func (p *pool) release(version string, oldest, newest feature.Level) string {
 	return path
 }
 
-// put replaces a machine's binary.
+// put replaces a machine's binary. The S3 server beside it is always the tested one.
 func (u *upgrading) put(release string, n *node) {
 	n.Program = n.Path("gofs")
 	u.Sh("mkdir -p %s && cp %s %s.new && mv %[3]s.new %[3]s", n.Path(""), release, n.Program)
+	u.Sh("ln -sf %s %s", child.S3Program(gofs), child.S3Program(n.Program))
 }
 
 // install does on servers what the package does: it replaces the binary, and restarts the daemon.
