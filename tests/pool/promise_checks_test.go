@@ -104,6 +104,7 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 			}
 		}
 	}
+	missing = append(missing, t.s3Progress()...)
 	if t.await(func() bool {
 		time.Sleep(time.Second)
 		for _, e := range t.history() {
@@ -127,12 +128,14 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 	}
 }
 
+// writtenBack is how long it takes until Linux has written its page cache, and an outage has ended.
+const writtenBack = time.Minute
+
 // mayBeForgotten reports whether a fault has come so soon after an unsynced change that it may have lost it.
 func (t *trial) mayBeForgotten(e event) bool {
 	if e.Client == nfsClient { // its close is a sync
 		return false
 	}
-	const writtenBack = time.Minute // by then Linux has written its page cache, and an outage has ended
 	return slices.ContainsFunc(t.forgot, func(f forgetting) bool {
 		isOwn := f.client == machineOf(e.Client) && e.Client != glusterClient // which buffers no writes
 		return (f.client < 0 || isOwn) && f.at.After(e.Began) && f.at.Before(e.Ended.Add(writtenBack))
@@ -160,6 +163,9 @@ func (t *trial) mayFail(e event, history []event) bool {
 			return true
 		}
 	}
+	if isS3Client(e.Client) {
+		hits = t.s3.hits[e.Client-firstS3Client]
+	}
 	var last period
 	for _, hit := range hits {
 		if hit.began.Before(e.Ended) {
@@ -169,9 +175,13 @@ func (t *trial) mayFail(e event, history []event) bool {
 	if last.began.IsZero() || t.destroyed {
 		return t.destroyed
 	}
+	if isS3Client(e.Client) && last.ended.IsZero() { // the fault of its server lasts forever
+		return true
+	}
 	return !slices.ContainsFunc(succeeded(history, e.Step), func(good event) bool {
 		alike := good.Path == e.Path || e.Step == "save" || e.Step == "prepare" || e.Step == "edit" ||
-			e.Step == "idle" || e.Step == "plant" || e.Step == "fill" || e.Step == "sync" && good.N%2 == e.N%2
+			e.Step == "idle" || e.Step == "plant" || e.Step == "fill" || e.Step == "sync" && good.N%2 == e.N%2 ||
+			isS3Client(e.Client)
 		return good.Client == e.Client && alike && good.Began.After(last.ended) && good.Ended.Before(e.Began)
 	})
 }
@@ -203,6 +213,7 @@ func (t *trial) check() {
 	t.checkCounters(history)
 	t.repair()
 	t.awaitRebalance()
+	t.checkS3(history)
 	t.checkCopies()
 	c := t.clients[0]
 	t.mountOn(c, "vol", "")
@@ -297,6 +308,9 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 	}
 	for _, e := range succeeded(history, "idle") {
 		t.failed(p, e.Path, checkContent(mount, e.Path, idleSize))
+	}
+	for _, e := range succeeded(history, "upload") {
+		t.failed(p, e.Path, checkContent(mount, e.Path, objectSize))
 	}
 	lastStream := map[string]int{}
 	for _, e := range succeeded(history, "stream") {

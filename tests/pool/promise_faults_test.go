@@ -88,16 +88,16 @@ func hazards() []*hazard {
 }
 
 // signalAll sends a signal to every process of a machine.
-func (t *trial) signalAll(n *node, signal string) {
-	t.Sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -%s; true", n.Namespace, signal)
+func (p *pool) signalAll(n *node, signal string) {
+	p.Sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -%s; true", n.Namespace, signal)
 }
 
 // powerOff ends all processes of a machine. What they have left in their sockets is never delivered.
-func (t *trial) powerOff(n *node) {
-	t.link(n, "down")
-	t.signalAll(n, "KILL")
+func (p *pool) powerOff(n *node) {
+	p.link(n, "down")
+	p.signalAll(n, "KILL")
 	n.KillDaemon()
-	t.Sh("nsenter --net=/run/netns/%s ss -Kt state connected; true", n.Namespace)
+	p.Sh("nsenter --net=/run/netns/%s ss -Kt state connected; true", n.Namespace)
 }
 
 func (t *trial) stopServer(i int) func() {

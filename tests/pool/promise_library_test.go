@@ -31,6 +31,9 @@ func machineOf(client int) int {
 	case glusterClient:
 		return glusterHost
 	}
+	if isS3Client(client) {
+		return s3Host
+	}
 	return client
 }
 

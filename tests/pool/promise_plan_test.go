@@ -25,12 +25,13 @@ import (
 //     copies); sets=N. Server 2 has the arbiters.
 //   - Machines: ext4 or btrfs (otherwise XFS), hard-disks (for the bricks), sd-cards (for the daemons' state), clocks
 //     (up to 18 minutes apart), old-kernel (without unique mount IDs, as before Linux 6.8).
-//   - Features: write-back, shard, quota, secondary, nfs, gluster, idle-writers, everyday, alone (only the programs of
-//     everyday run), trash (synced files are deleted, and restored at the end), worm (they are sealed, and attacked),
-//     slow-link, sync-page (a full sync as before Linux 6.18), relay (the image has blocks of 200 KiB, which are always
-//     relayed), streams, auto-repair (two spare servers, and delays of 1 s), subtrees (the default placement; without
-//     it, a volume that begins with several sets spreads every directory, so that the programs' names cross sets),
-//     widening (subtrees, with mounts that widen a directory of six names), naps (idle connections are closed).
+//   - Features: write-back, shard, quota, secondary, nfs, gluster, s3, idle-writers, everyday, alone (only the programs
+//     of everyday run), trash (synced files are deleted, and restored at the end), worm (they are sealed, and
+//     attacked), slow-link, sync-page (a full sync as before Linux 6.18), relay (the image has blocks of 200 KiB, which
+//     are always relayed), streams, auto-repair (two spare servers, and delays of 1 s), subtrees (the default
+//     placement; without it, a volume that begins with several sets spreads every directory, so that the programs'
+//     names cross sets), widening (subtrees, with mounts that widen a directory of six names), naps (idle connections
+//     are closed).
 //   - Faults of server 0, 1 or 2: slow-server (its packets arrive 40 ms late, which excuses no error), jump-server (its
 //     clock goes back an hour, and then ahead by two), stop (in order), power (unsynced data is dropped), cut-server,
 //     freeze-server, kill-bricks, hung-disk, full, rot, dead-disk (fails under running bricks, and is mounted again),
@@ -52,8 +53,8 @@ import (
 // need be by a second command.
 //
 // For clocks and old-kernel, the trial builds gofs with tests/machine, which takes a few minutes the first time. The
-// library and the NFS client keep the true time. To try another build there, give the test its tree with -source DIR,
-// after go mod download in it.
+// library, the NFS client, and S3's clients and servers keep the true time. To try another build there, give the test
+// its tree with -source DIR, after go mod download in it.
 type plan struct {
 	kind     string // a key of volumeKinds
 	sets     int
@@ -86,7 +87,7 @@ func redundancy(kind string) int {
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
 	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone", "btrfs", "hard-disks", "sd-cards", "clocks",
-	"old-kernel", "idle-writers", "streams", "subtrees", "widening", "naps"}
+	"old-kernel", "idle-writers", "streams", "subtrees", "widening", "naps", "s3"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -102,6 +103,9 @@ func (p plan) protection() string {
 func (p plan) hasClient(client int) bool {
 	if p.has("alone") {
 		return client < libraryClient
+	}
+	if isS3Client(client) {
+		return p.has("s3")
 	}
 	return (client != nfsClient || p.has("nfs")) && (client != glusterClient || p.has("gluster"))
 }
@@ -320,6 +324,7 @@ func drawVolume(r *rand.Rand, splits bool) (words []string) {
 	}
 	if !splits {
 		oneOf("", "", "streams")
+		oneOf("", "", "s3")
 	}
 	return words
 }

@@ -40,6 +40,7 @@ type programs struct {
 	BlockSize  int              // see plan.blockSize
 	Library    *librarySettings // nil unless this is the libraryHost
 	NFS        bool             // this is the nfsHost, and the plan has NFS
+	S3         *s3Settings      // nil unless this is the s3Host, and the plan has S3
 	Gluster    string           // the mount point on the glusterHost, if the plan has one
 	Protection string           // see plan.protection
 	Idle       bool             // the plan has idle-writers
@@ -60,8 +61,9 @@ type event struct {
 	Step         string
 	Path         string `json:",omitempty"` // from the top of the volume
 	N            int
-	Err          string `json:",omitempty"` // of the first call that failed
-	Wrong        bool   `json:",omitempty"` // Err describes wrong bytes that a successful read returned
+	Err          string  `json:",omitempty"` // of the first call that failed
+	Wrong        bool    `json:",omitempty"` // Err describes wrong bytes that a successful read returned
+	Access       *access `json:",omitempty"` // of an S3 client to a register
 }
 
 func (e event) String() string {
@@ -69,8 +71,11 @@ func (e event) String() string {
 	if e.Client < 0 {
 		return e.Ended.Format("15:04:05.000 ") + e.Step
 	}
+	if e.Access != nil {
+		outcome = fmt.Sprintf(": %+v", *e.Access)
+	}
 	if e.Err != "" {
-		outcome = ": " + e.Err
+		outcome += ": " + e.Err
 	}
 	return fmt.Sprintf("%s %s: %s %s %d, since %s%s", e.Ended.Format("15:04:05.000"), who, e.Step, e.Path, e.N,
 		e.Began.Format("15:04:05.000"), outcome)
@@ -132,6 +137,9 @@ func runPrograms(settings string) int {
 	if p.NFS {
 		all.Go(p.useNFS)
 	}
+	for server := 0; p.S3 != nil && server < len(p.S3.Servers); server++ {
+		all.Go(func() { p.useS3(server) })
+	}
 	if p.Gluster != "" && p.Client == glusterHost {
 		all.Go(p.useGluster)
 	}
@@ -165,7 +173,13 @@ func (p *programs) numbers(pause time.Duration) func(func(int) bool) {
 func (p *programs) step(name, path string, n *int, do func(path string) error) bool {
 	e := event{Began: time.Now(), Client: p.Client, Step: name, Path: path}
 	err := do(p.Mount + path)
-	if e.Ended, e.N = time.Now(), *n; err != nil {
+	e.N = *n
+	return p.record(e, err)
+}
+
+// record enters a step that has just ended into the history, and reports whether it succeeded.
+func (p *programs) record(e event, err error) bool {
+	if e.Ended = time.Now(); err != nil {
 		e.Err, e.Wrong = strings.ReplaceAll(err.Error(), p.Mount, ""), errors.As(err, &wrongBytes{})
 	}
 	line, _ := json.Marshal(e)

@@ -26,8 +26,8 @@ import (
 //  1. builds the volume that a plan describes (promise_plan_test.go), on three servers (promise_machines_test.go);
 //  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),
 //     and some more that use the Go library instead of a mount (promise_library_test.go), NFS
-//     (promise_nfs_test.go) or GlusterFS's mount (promise_gluster_test.go), or that act as people do
-//     (promise_everyday_test.go);
+//     (promise_nfs_test.go), GlusterFS's mount (promise_gluster_test.go) or S3 (promise_s3_test.go), or that act as
+//     people do (promise_everyday_test.go);
 //  3. has a nemesis cause the plan's faults, which overlap (promise_faults_test.go);
 //  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
 //  5. compares the history with what a new mount finds (promise_checks_test.go).
@@ -55,6 +55,8 @@ import (
 //   - With everyday, programs use flock(1) and names as locks (3), and run rsync --delete to a backup, which never
 //     loses a file (5). They also replace a file that the other client has just renamed, claim the same jobs, append to
 //     one file, and run sed -i and cp -a on a file with an ACL (9).
+//   - With s3, objects are uploaded through each server. Every confirmed one is whole, and no other is partial (1, 5).
+//     The clients also race to read, replace and delete a few objects under conditions, which is linearizable (9).
 //   - Doctor's commands end its findings, and the volume can then be read without either data server (7).
 //   - No brick is ejected while all servers are well, and a client that has a quorum makes progress without errors,
 //     whatever happens to the other (8).
@@ -113,6 +115,12 @@ func TestPromisesOfUpgrades(t *testing.T) {
 func TestPromisesOfNFS(t *testing.T) {
 	runTrial(t, "arbiter nfs trash: freeze-server 0 + set-option, power 0 around crash-client 1, "+
 		"power 0 + power 1 + power 2")
+}
+
+// A frozen S3 server wakes up in the middle of its requests. In the end, all servers lose power.
+func TestPromisesOfS3(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "arbiter s3: power 0 + set-option, freeze-server 1 + crash-client 0, power 0 + power 1 + power 2")
 }
 
 // The mount is new before each fault of server 0, so that is the one that it uses.
@@ -226,6 +234,7 @@ type trial struct {
 	secondary *site   // nil unless the plan has one
 	releases  releases
 	gluster   glusterEpisodes
+	s3        s3Service
 	disks     map[*node][]string // the images or devices that each server has had
 	tornDown  bool
 
@@ -282,6 +291,7 @@ func runTrial(test *testing.T, text string) {
 	test.Cleanup(t.tearDown)
 	t.buildForMachines()
 	t.prepareUpgrades()
+	t.installS3()
 	t.startServers()
 	t.createVolume()
 	t.startClients()
@@ -378,6 +388,9 @@ func (t *trial) createVolume() {
 	}
 	if t.plan.has("gluster") {
 		first.Do("volume set vol gluster-clients on auth.allow 10.99.0.%d", 101+glusterHost)
+	}
+	if t.plan.has("s3") {
+		t.createBucket()
 	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
@@ -532,7 +545,7 @@ func (t *trial) startPrograms(i int) {
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
 		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection(),
 		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone"), Idle: t.plan.has("idle-writers"),
-		Streams: t.plan.has("streams"), Widening: t.plan.has("widening"), Naps: t.plan.has("naps")})
+		Streams: t.plan.has("streams"), Widening: t.plan.has("widening"), Naps: t.plan.has("naps"), S3: t.s3On(i)})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = gofsd.In(t.T.Context(), c.Namespace, self)
@@ -566,6 +579,7 @@ func (t *trial) cause(e episode) {
 	}
 	began := time.Now()
 	t.aimAtNFS(e)
+	t.exposeS3(e)
 	sparesGluster := t.exposeGluster(e, began)
 	var ends []func()
 	for _, f := range e.faults {
@@ -604,6 +618,7 @@ func (t *trial) resume() {
 	}
 	t.awaitGlusterMove()
 	t.gluster.end()
+	t.relieveS3()
 	for i, c := range t.clients {
 		if c.programs == nil {
 			t.mountOn(c, "vol", "")
@@ -647,11 +662,7 @@ func (t *trial) tearDown() {
 		}
 	}
 	if t.T.Failed() {
-		var text strings.Builder
-		for _, e := range t.history() {
-			fmt.Fprintln(&text, e)
-		}
-		os.WriteFile(t.Artifacts+"/history", []byte(text.String()), 0o644)
+		t.Keep("history", textOf(t.history()))
 		t.T.Logf("the logs and the whole history are in %s", t.Artifacts)
 		for i, c := range t.clients {
 			t.T.Logf("warnings and errors of client %d:\n%s", i, complaintsIn(c.Path("log/mount.log")))

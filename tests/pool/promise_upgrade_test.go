@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
@@ -111,7 +112,11 @@ func (t *trial) finishUpgrade() {
 			if t.plan.has("gluster") && pid == n.gatewayPid() {
 				continue
 			}
-			if exec.Command("cmp", "-s", fmt.Sprintf("/proc/%d/exe", pid), t.program).Run() != nil {
+			program := t.program
+			if pid == n.s3Pid() {
+				program = child.S3Program(program)
+			}
+			if exec.Command("cmp", "-s", fmt.Sprintf("/proc/%d/exe", pid), program).Run() != nil {
 				t.T.Errorf("process %d of server %d does not run the installed release", pid, n.number-1)
 			}
 		}
