@@ -37,6 +37,7 @@ setfacl          acl                      acl                            test
 chromedriver     chromium-driver          chromedriver                   test-all
 chromium         chromium                 chromium                       test-all
 dbench           dbench                   dbench                         test
+curl             curl                     curl                           test-all
 debootstrap      debootstrap              debootstrap                    test-all
 dmsetup          dmsetup                  device-mapper                  test-all
 dockerd          docker.io                moby-engine                    test-all
