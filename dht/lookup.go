@@ -34,6 +34,8 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		return nil, syscall.EIO
 	} else if err != nil {
 		return nil, err
+	} else if q.Name == "" && r.Iatt.IsDir() {
+		d.tree.FinishRename(ctx, r)
 	}
 	r.Xattrs = slices.DeleteFunc(r.Xattrs, func(x fop.Xattr) bool { return !slices.Contains(q.Want, x.Name) })
 	r.Parent.Flags &^= fop.IattReadDelegated // only one copy has granted the delegation

@@ -124,3 +124,16 @@ func TestLateRepairOfRename(t *testing.T) {
 		u.wantName(t, u.from)
 	})
 }
+
+// A client that walks a tree has the names from its listings, and looks the directories up only by their GFIDs.
+func TestLookupByGFIDFinishesRename(t *testing.T) {
+	eachOldHashed(t, func(t *testing.T, u *unfinishedRename) {
+		_, err := newDHT(t, u.subs).Lookup(ctx, &fop.LookupReq{Req: req(), GFID: u.g})
+		must(t, err)
+		for i, sub := range u.subs {
+			if got := look(t, sub, fop.RootGFID, u.to, u.from); !maps.Equal(got, tree{u.to: u.g}) {
+				t.Errorf("subvolume %d has %v", i, got)
+			}
+		}
+	})
+}

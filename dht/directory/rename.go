@@ -184,6 +184,21 @@ func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fo
 	return nil, cmp.Or(subvols.UnlessGone(e), err)
 }
 
+// FinishRename moves the copies that a rename may have left behind, of a directory that has been found by its GFID.
+// That finds a copy under any name, and a client which takes its names from listings may never look one up. The caller
+// holds no lock. A failure is left to the next lookup.
+func (t *Tree) FinishRename(ctx context.Context, found *fop.LookupReply) {
+	g, record := found.Iatt.GFID, layout.ReadRename(found.Xattrs)
+	c := t.vol.Inodes.Get(g)
+	if record.Number == 0 || c == nil || c.Marked || !t.vol.AllUp() ||
+		record.LeadsTo(fop.Link{Parent: c.Parent, Name: c.Name}) { // it has been looked up by that name
+		return
+	}
+	if _, home, err := t.findCopies(ctx, g); err == nil && home.Name != "" {
+		t.lookupName(ctx, home, subvols.Operation{})
+	}
+}
+
 // errRenamed says that a name is no longer the directory's, although a copy that cannot be moved still has it. In a
 // snapshot that stays so for good.
 var errRenamed = fmt.Errorf("the directory has been renamed: %w", syscall.EROFS)
