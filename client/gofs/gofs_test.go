@@ -208,10 +208,10 @@ func TestOneClientClaims(t *testing.T) {
 
 func TestPermissions(t *testing.T) {
 	v := dial(t, memvolume.New(t).NewLink(), Options{})
-	v.conn.user = fop.Caller{PID: 1}
+	v.user = fop.Caller{PID: 1}
 	want(t, nil, v.Mkdir("private", 0o700), v.WriteFile("private/f", nil, 0o644), v.WriteFile("program", nil, 0o711),
 		v.Mkdir("team", 0), v.Chown("team", -1, 9), v.Chmod("team", 0o770))
-	v.conn.user = fop.Caller{UID: 54321, GID: 8, Groups: []uint32{9}, PID: 1}
+	v.user = fop.Caller{UID: 54321, GID: 8, Groups: []uint32{9}, PID: 1}
 	want(t, fs.ErrPermission, errOf(v.Stat("private/f")), errOf(v.ReadDir("private")), errOf(v.Open("program")),
 		errOf(v.Create("f")), v.Remove("program"), v.Chmod("program", 0o777))
 	f := must(v.OpenFile("team/f", os.O_CREATE|os.O_WRONLY, 0o466))
@@ -235,6 +235,8 @@ func callAll(object any, name string) (errs []error) {
 		}
 		if m.Name == "Close" || m.Name == "Unlock" {
 			continue
+		} else if method.Type().IsVariadic() {
+			args = args[:len(args)-1]
 		}
 		if out := method.Call(args); out[len(out)-1].Type() == reflect.TypeFor[error]() {
 			err, _ := out[len(out)-1].Interface().(error)

@@ -93,14 +93,14 @@ func SameFile(a, b fs.FileInfo) bool {
 	return okX && okY && x.device == y.device && x.a.GFID == y.a.GFID
 }
 
-// LastWriter returns the Volume.Writer of the client that has last changed a regular file's data or attributes, and the
-// Unix time of that by its clock. No program can set them, so they reveal a change after which the mtime was put back.
-// Both are 0 if the file has not changed since it was created, or if the volume has features.ctime off.
-func LastWriter(info fs.FileInfo) (writer, second uint32) {
+// LastWriter returns the Volume.Writer of the client that has last changed a regular file's data or attributes. No
+// program can set it, so it reveals a change after which the mtime was put back. Unlike the ctime, it is not affected
+// by links and renames. It is 0 if the file has not changed since it was created, or the bricks keep no such stamp.
+func LastWriter(info fs.FileInfo) uint32 {
 	if i, ok := info.(*fileInfo); ok {
-		return i.a.Writer.Writer(), uint32(i.a.Writer)
+		return i.a.Writer.Writer()
 	}
-	return 0, 0
+	return 0
 }
 
 // Writer returns the random name of this connection in the results of LastWriter. It is not 0.

@@ -47,6 +47,8 @@ type S3Bucket struct {
 	Created time.Time `json:"created"`
 	// Public lets anybody get the objects that the user nobody can read, without a key. They cannot list them.
 	Public bool `json:"public,omitempty"`
+	// LockMode is that of the locks which objects can have on its volume: GOVERNANCE or COMPLIANCE, or "" for none.
+	LockMode string `json:"lockMode,omitempty"`
 }
 
 // An S3Key is the credential of an application.

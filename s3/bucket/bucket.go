@@ -70,9 +70,6 @@ func Create(v *gofs.Volume, dir string, owner User, memory *Memory) error {
 	return parent.sync()
 }
 
-// mostTries bounds how often a request starts again because others have changed its key, or removed its directory.
-const mostTries = 100
-
 // isGone reports whether err says that a name does not exist, or that an inode has just lost its last one.
 func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) }
 

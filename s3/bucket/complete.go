@@ -51,7 +51,7 @@ func (b *Bucket) Complete(ctx context.Context, key, id string, c Completion, whe
 	}
 	if errors.Is(err, s3err.GetNoSuchUploadErr(id)) && b.checkKey(key) == nil {
 		if o, _, _ = look(b.tree, key, key); o != nil && o.upload == id {
-			err = b.syncParent(key)
+			err = b.confirmAgain(o, u)
 		}
 	}
 	if err != nil {
@@ -60,6 +60,17 @@ func (b *Bucket) Complete(ctx context.Context, key, id string, c Completion, whe
 		u.Abort() // or else the sweep will
 	}
 	return o, nil
+}
+
+// confirmAgain does what a server may have left undone after it had published an object. u is nil if that is nothing.
+func (b *Bucket) confirmAgain(o *Object, u *Upload) error {
+	s, err := b.Settings()
+	if err != nil || u == nil {
+		return err
+	} else if err := b.syncParent(o.Key); err != nil {
+		return err
+	}
+	return b.retainNew(o, u.Meta.RetainUntil, s)
 }
 
 func (u *Upload) complete(ctx context.Context, c Completion, when Condition) (*Object, error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"syscall"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
@@ -178,37 +179,45 @@ func (b *Bucket) deleteCurrent(current *Object, earlier []place) error {
 // restore gives a version from the history the key's name, in place of the file replaced or of none. It stays in the
 // history, since an upload that is about to replace it may have found it there.
 func (b *Bucket) restore(key string, p place, replaced fs.FileInfo) error {
-	entry := versionsDir + historyOf(key) + p.name()
-	info, err := b.root.Lstat(entry)
-	if isGone(err) {
-		return gofs.ErrChanged
-	} else if err != nil {
-		return err
+	d, err := b.linkEntry(key, p)
+	if errors.Is(err, syscall.EROFS) {
+		d, err = b.unseal(key, p)
 	}
-	dir, name := split(key)
-	draft := draftName(name, rand.Text())
-	d, err := b.createIn(b.tree, dir, b.makeImplied, func(d *directory) error {
-		err := d.As(0, 0).LinkSame(info, draft)
-		if _, missing := b.root.Lstat(entry); err != nil && isGone(missing) {
-			return gofs.ErrChanged
-		}
-		return err
-	})
 	if err != nil {
 		return err
 	}
-	defer d.close()
-	if err := d.RenameOver(draft, name, replaced); err != nil {
-		d.As(0, 0).Remove(draft)
+	defer d.discard()
+	_, name := split(key)
+	if err := d.dir.As(b.user.UID, b.user.GID).RenameOver(d.name, name, replaced); err != nil {
 		return explainName(err)
-	} else if err := d.sync(); err != nil {
+	}
+	d.name = ""
+	if err := d.dir.sync(); err != nil {
 		return err
 	}
-	if _, err := b.root.Lstat(entry); !isGone(err) {
+	if _, err := b.root.Lstat(versionsDir + historyOf(key) + p.name()); !isGone(err) {
 		return err
 	}
 	_, err = b.Delete(key, p.version(), nil) // another request has deleted that version meanwhile
 	return err
+}
+
+// linkEntry returns a draft that is a link to an entry of a key's history. It is not open.
+func (b *Bucket) linkEntry(key string, p place) (*draft, error) {
+	entry := versionsDir + historyOf(key) + p.name()
+	dir, name := split(key)
+	d := &draft{Bucket: b, key: key, name: draftName(name, rand.Text())}
+	var err error
+	d.dir, err = b.createIn(b.root, dir, b.makeImplied, func(in *directory) error {
+		info, err := b.root.Lstat(entry)
+		if isGone(err) {
+			return gofs.ErrChanged
+		} else if err != nil {
+			return err
+		}
+		return in.LinkSame(info, d.name)
+	})
+	return d, err
 }
 
 // restoreUnlessDeleted makes the newest entry of a key's history current, unless it is a marker or the key has a file.

@@ -173,7 +173,7 @@ func (b *Bucket) putDirectory(key string, meta Meta, when Condition) (*Object, e
 	} else if info != nil && !info.IsDir() {
 		return nil, s3err.GetAPIError(s3err.ErrObjectParentIsFile)
 	}
-	r := record{Mtime: time.Now().UnixNano(), Meta: meta}
+	r := record{Mtime: time.Now(), Meta: meta}
 	d, err := b.createIn(b.tree, key, b.makeImplied, func(d *directory) error {
 		if err := b.mayChange(key); err != nil {
 			return err

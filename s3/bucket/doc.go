@@ -12,7 +12,7 @@
 //  3. A change that depends on what a key names is a compare-and-swap in the bricks. The servers share no memory and
 //     no lock on a key, so one that stalls or dies holds up no other, and a mount is just another writer.
 //  4. A record's digests are believed only while the file has the size, mtime and last writer for which they were
-//     made. Any other file has an opaque ETag, which changes whenever one of those does.
+//     made. Any other file has an opaque ETag, which changes with its ctime.
 //  5. No path leads through a symbolic link, and no key has a reserved name in it.
 //  6. The user's permissions decide. Only the bucket's own state is changed as root, and only once they have.
 //
@@ -27,7 +27,8 @@
 // Directories come and go with their objects (directories.go). A bucket with versioning links a file into its history
 // before that loses its name (history.go). The parts of a multipart upload are written into one draft at their final
 // offsets (parts.go). Bricks keep no order, so a listing sorts each directory, and remembers the large ones between
-// its pages (names.go). A daily sweep applies the lifecycle rules, and removes what dead servers have left (sweep.go).
+// its pages (names.go). A locked version has a copy that WORM protects (lock.go). A daily sweep applies the lifecycle
+// rules, and removes what dead servers have left (sweep.go).
 //
 // # Errors
 //

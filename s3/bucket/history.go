@@ -232,7 +232,9 @@ func (b *Bucket) dropEntry(key string, p place) error {
 		return unlessGone(err)
 	}
 	defer d.close()
-	if err := d.Remove(p.name()); err != nil {
+	if err := d.Remove(p.name()); errors.Is(err, syscall.EROFS) {
+		return errLocked()
+	} else if err != nil {
 		return unlessGone(err)
 	} else if err := d.sync(); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"crypto/rand"
 	"net/http"
 	"path"
 	"strings"
@@ -28,6 +29,9 @@ func draftName(name, id string) string {
 	suffix := gofs.UploadMark + id
 	return "." + name[:min(len(name), maxName-1-len(suffix))] + suffix
 }
+
+// stateDraftName returns the first name of a file of the bucket's state. WORM leaves one alone that is created so.
+func stateDraftName() string { return gofs.UploadMark + rand.Text() }
 
 // checkKey returns why a key cannot be the path of an object, or nil. One with a trailing slash is a directory's.
 func (b *Bucket) checkKey(key string) error {

@@ -57,7 +57,10 @@ func (b *Bucket) SetLifecycle(text string) error {
 	if _, err := parseLifecycle(text); err != nil {
 		return err
 	}
-	return b.Configure(func(s *Settings) { s.Lifecycle, s.LifecycleUser = text, b.user })
+	return b.Configure(func(s *Settings) error {
+		s.Lifecycle, s.LifecycleUser = text, b.user
+		return nil
+	})
 }
 
 // parseLifecycle returns the rules that are enabled.

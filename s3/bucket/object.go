@@ -29,6 +29,8 @@ type Object struct {
 	Version string
 	// Latest says that it is the key's current version, and Marker that it stands for a deletion.
 	Latest, Marker bool
+	// Retention is zero unless the version is locked. Only Get finds it out.
+	Retention gofs.Retention
 
 	info     fs.FileInfo
 	place    place // in the key's history
@@ -69,6 +71,8 @@ type Meta struct {
 	Expires            string            `json:"expires,omitempty"`
 	User               map[string]string `json:"user,omitempty"` // x-amz-meta-*
 	Tags               map[string]string `json:"tags,omitempty"`
+	// RetainUntil asks an upload to lock its version. It is not part of a record.
+	RetainUntil time.Time `json:"retainUntil,omitzero"`
 }
 
 // recordXattr holds a record, as JSON. A directory has one if it is an object itself.
@@ -77,9 +81,9 @@ const recordXattr = "user.gofs.s3"
 // A record is what is stored of an Object.
 type record struct {
 	// The state of the file that the rest describes.
-	Size   int64  `json:"size,omitempty"`
-	Mtime  int64  `json:"mtime,omitempty"` // in Unix nanoseconds
-	Writer uint32 `json:"writer,omitempty"`
+	Size   int64     `json:"size,omitempty"`
+	Mtime  time.Time `json:"mtime"`
+	Writer uint32    `json:"writer,omitempty"`
 
 	Digest
 	Meta
@@ -99,7 +103,7 @@ func describe(key string, info fs.FileInfo, stored []byte) *Object {
 	o := &Object{Key: key, Modified: info.ModTime(), info: info, place: placeOf(info)}
 	switch {
 	case isDirKey(key) && info.IsDir() && stored != nil:
-		o.Digest, o.Meta, o.Modified, o.place.null = Digest{ETag: emptyETag}, r.Meta, time.Unix(0, r.Mtime), true
+		o.Digest, o.Meta, o.Modified, o.place.null = Digest{ETag: emptyETag}, r.Meta, r.Mtime, true
 	case isDirKey(key) || !info.Mode().IsRegular():
 		return nil
 	default:
@@ -114,16 +118,16 @@ func describe(key string, info fs.FileInfo, stored []byte) *Object {
 // believe takes from a record what still holds for the object's file.
 func (o *Object) believe(r *record) {
 	o.Digest = Digest{ETag: opaqueETag(o.info), Opaque: true}
-	if o.recorded = r.ETag != "" && r.Size == o.Size && r.Mtime == o.Modified.UnixNano(); !o.recorded {
+	if o.recorded = r.ETag != "" && r.Size == o.Size && r.Mtime.Equal(o.Modified); !o.recorded {
 		o.ContentType, o.Tags = r.ContentType, r.Tags // clients keep times and digests among the rest
 		return
 	}
-	o.Meta, o.upload = r.Meta, r.Upload
+	o.Meta, o.upload, o.RetainUntil = r.Meta, r.Upload, time.Time{}
 	if o.place.null = !isPosition(r.Version); !o.place.null {
 		o.place.position = r.Version
 	}
 	// Another writer may have put the mtime back. That cannot be told from a chmod without reading the whole file.
-	if writer, _ := gofs.LastWriter(o.info); writer == 0 || writer == r.Writer {
+	if writer := gofs.LastWriter(o.info); writer == 0 || writer == r.Writer {
 		o.Digest = r.Digest
 	}
 }
@@ -131,14 +135,23 @@ func (o *Object) believe(r *record) {
 // opaqueETag has the form of a multipart object's, which no client takes for the MD5 of the bytes. Computing that
 // would have a listing read every file.
 func opaqueETag(info fs.FileInfo) string {
-	writer, second := gofs.LastWriter(info)
-	sum := sha256.Sum256(fmt.Appendln(nil, statOf(info).Ino, info.Size(), info.ModTime().UnixNano(), writer, second))
+	st := statOf(info)
+	sum := sha256.Sum256(fmt.Appendln(nil, st.Ino, st.Size, st.Mtim, st.Ctim))
 	return fmt.Sprintf("%x-1", sum[:16])
+}
+
+// record returns the one with which a file would be this object.
+func (o *Object) record() record {
+	r := record{Size: o.Size, Mtime: o.Modified, Digest: o.Digest, Meta: o.Meta, Upload: o.upload}
+	if o.Version != nullVersion {
+		r.Version = o.Version
+	}
+	return r
 }
 
 // store gives a file its record.
 func (b *Bucket) store(f *gofs.File, r record) error {
-	r.Writer = b.root.Writer()
+	r.Mtime, r.Writer, r.RetainUntil = r.Mtime.UTC(), b.root.Writer(), time.Time{}
 	text, err := json.Marshal(r)
 	if err == nil {
 		err = f.SetXattr(recordXattr, text)

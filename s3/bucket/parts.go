@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"io"
@@ -74,7 +73,7 @@ func (u *Upload) addPart(number int32, size int64, write func(*gofs.File, int64)
 	p := &Part{Number: number, Size: size}
 	f, err := u.takeSlot(dir, p)
 	if err == nil && f == nil {
-		p.Spill, p.Offset = "spill-"+rand.Text(), 0
+		p.Spill, p.Offset = stateDraftName(), 0
 		f, err = dir.OpenFile(p.Spill, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	}
 	if err != nil {
@@ -165,7 +164,7 @@ func confirm(dir *directory, p *Part) error {
 		return cmp.Or(err, dir.sync())
 	}
 	old, err := readReceipt(dir.Volume, p.Number)
-	draft := draftName(name, rand.Text())
+	draft := stateDraftName()
 	if err == nil {
 		err = dir.Symlink(string(text), draft)
 	}

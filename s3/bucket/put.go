@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -14,6 +15,9 @@ import (
 
 	"github.com/gofs/gofs/client/gofs"
 )
+
+// mostTries bounds how often a request starts again because others have changed its key, or removed its directory.
+const mostTries = 100
 
 // A Condition returns an error unless a change may be made to a key with this current object, which is nil if there is
 // none. It may be called several times. A nil Condition always holds.
@@ -151,7 +155,7 @@ func (d *draft) publish(r record, when Condition) (*Object, error) {
 	if err := d.file.Chtimes(time.Time{}, modified); err != nil {
 		return nil, err
 	}
-	r.Mtime = modified.UnixNano()
+	r.Mtime = modified
 	if s.Versioning == "" && when == nil {
 		err = d.replaceAny(&r)
 	} else {
@@ -164,8 +168,26 @@ func (d *draft) publish(r record, when Condition) (*Object, error) {
 	if err = d.dir.sync(); err == nil && s.Versioning == types.BucketVersioningStatusSuspended {
 		err = d.dropNull(d.key, place{})
 	}
-	return &Object{Key: d.key, Size: r.Size, Modified: modified, Digest: r.Digest, Meta: r.Meta,
-		Version: place{position: r.Version, null: r.Version == ""}.version(), Latest: true}, err
+	o := &Object{Key: d.key, Size: r.Size, Modified: modified, Digest: r.Digest, Meta: r.Meta,
+		Version: cmp.Or(r.Version, nullVersion), Latest: true}
+	if err != nil {
+		return nil, err
+	}
+	return o, d.retainNew(o, r.RetainUntil, s)
+}
+
+// retainNew locks a version that has just been made, until the time that its upload has asked for, or else as the
+// bucket's default says. That cannot be undone, so it comes last.
+func (b *Bucket) retainNew(o *Object, until time.Time, s *Settings) error {
+	if until = cmp.Or(until, s.Lock.until(o.Modified)); until.IsZero() {
+		return nil
+	}
+	open, err := b.as(User{}).Get(o.Key, o.Version)
+	if err != nil {
+		return err
+	}
+	defer open.Close()
+	return b.retain(open, until)
 }
 
 // explainName turns the error of a rename to a key's name into S3's.

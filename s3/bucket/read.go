@@ -31,6 +31,22 @@ func (b *Bucket) Get(key, version string) (*OpenObject, error) {
 	if err != nil {
 		return nil, err
 	}
+	o, err := b.get(key, version, s)
+	if err == nil && s.Lock != nil && !isDirKey(key) {
+		if o.Retention, err = b.retention(o.Object); err != nil {
+			o.Close()
+			return nil, err
+		}
+	}
+	return o, err
+}
+
+func (b *Bucket) get(key, version string, s *Settings) (*OpenObject, error) {
+	if version != "" && s.Lock != nil && !isDirKey(key) { // a mount can change the current file, but no sealed copy
+		if o, err := b.getEarlier(key, version, nil); !errors.Is(err, s3err.GetAPIError(s3err.ErrNoSuchVersion)) {
+			return o, err
+		}
+	}
 	o, err := openObject(b.tree, key, key)
 	if o != nil {
 		o.Latest = true
@@ -98,11 +114,10 @@ func (b *Bucket) SetTags(key, version string, tags map[string]string) error {
 		return err
 	}
 	defer o.Close()
-	r := record{Size: o.Size, Mtime: o.Modified.UnixNano(), Digest: o.Digest, Meta: o.Meta, Upload: o.upload}
-	if r.Tags = tags; o.Version != nullVersion {
-		r.Version = o.Version
-	}
-	if err := b.store(o.File, r); err != nil {
+	r := o.record()
+	if r.Tags = tags; !o.Retention.Until.IsZero() { // its sealed copy would keep the old ones
+		return errLocked()
+	} else if err := b.store(o.File, r); err != nil {
 		return err
 	}
 	return o.File.Sync()

@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +22,7 @@ type Settings struct {
 	Versioning types.BucketVersioningStatus `json:"versioning,omitempty"` // "" until it is first set
 	CORS       string                       `json:"cors,omitempty"`       // XML
 	Tags       map[string]string            `json:"tags,omitempty"`
+	Lock       *Lock                        `json:"lock,omitempty"` // nil without object lock
 	// Lifecycle is the XML of the rules. They act as the user who has set them.
 	Lifecycle     string `json:"lifecycle,omitempty"`
 	LifecycleUser User   `json:"lifecycleUser,omitzero"`
@@ -85,7 +85,7 @@ func (b *Bucket) makeState(dir string) error {
 }
 
 // Configure changes the settings, if the user may write to the bucket's top. change may be called several times.
-func (b *Bucket) Configure(change func(*Settings)) error {
+func (b *Bucket) Configure(change func(*Settings) error) error {
 	if err := b.mayChange(""); err != nil {
 		return err
 	}
@@ -93,9 +93,9 @@ func (b *Bucket) Configure(change func(*Settings)) error {
 		s, err := b.Settings()
 		if err != nil {
 			return err
-		}
-		change(s)
-		if err := b.saveState(stateDir, settingsName, s, s.stored); !errors.Is(err, gofs.ErrChanged) {
+		} else if err := change(s); err != nil {
+			return err
+		} else if err := b.saveState(stateDir, settingsName, s, s.stored); !errors.Is(err, gofs.ErrChanged) {
 			return err
 		}
 	}
@@ -109,7 +109,7 @@ func (b *Bucket) saveState(dir, name string, value any, replaced fs.FileInfo) er
 		return err
 	}
 	var f *gofs.File
-	draft := draftName(name, rand.Text())
+	draft := stateDraftName()
 	d, err := b.createIn(b.root, dir, b.makeState, func(d *directory) (err error) {
 		f, err = d.Create(draft)
 		return err

@@ -31,7 +31,8 @@ var ErrClock = errors.New("the time of the last sweep does not fit this server's
 type Swept struct{ Objects, Versions, Uploads, Drafts int }
 
 // SweepIfDue applies the lifecycle rules, and removes abandoned uploads and what dead servers have left, if no server
-// has begun to within a day of now. b has to be root's. It goes on after an error for one object, and returns the first.
+// has begun to within a day of now. b has to be root's. It goes on after an error for one object, and returns the
+// first.
 func (b *Bucket) SweepIfDue(now time.Time) (Swept, error) {
 	s, err := b.Settings()
 	if err != nil || !s.hasState {
@@ -150,7 +151,7 @@ func superseded(o, next *Object) time.Time {
 
 func (w *sweep) remove(key, version string, when Condition) bool {
 	_, err := w.owner.Delete(key, version, when)
-	return err != errReplaced && w.note(err)
+	return err != errReplaced && !errors.Is(err, errLocked()) && w.note(err)
 }
 
 // endUploads ends those that are abandoned or that a rule aborts, and removes the directories of ended ones.

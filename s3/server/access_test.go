@@ -23,7 +23,8 @@ func TestKeysAreLimited(t *testing.T) {
 			Delete: &types.Delete{Objects: []types.ObjectIdentifier{{Key: new("k")}}}})),
 		errOf(reader.DeleteObjectTagging(ctx, &s3.DeleteObjectTaggingInput{Bucket: one, Key: new("k")})),
 		errOf(reader.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: one, Key: new("k")})),
-		errOf(reader.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: one, Key: new("k"), UploadId: id})),
+		errOf(reader.AbortMultipartUpload(ctx,
+			&s3.AbortMultipartUploadInput{Bucket: one, Key: new("k"), UploadId: id})),
 		errOf(reader.DeleteBucketCors(ctx, &s3.DeleteBucketCorsInput{Bucket: one})),
 		errOf(reader.DeleteBucketLifecycle(ctx, &s3.DeleteBucketLifecycleInput{Bucket: one})),
 		errOf(reader.GetObject(ctx, &s3.GetObjectInput{Bucket: two, Key: new("k")})),
@@ -49,7 +50,8 @@ func TestKeyActsAsItsUser(t *testing.T) {
 	ann := r.client("ann", 0)
 	r.a.setVersioning("Enabled")
 	r.ok(r.files.Mkdir("home", 0o755), r.files.Chown("home", 1000, 1000), r.files.Mkdir("closed", 0o700),
-		r.files.WriteFile("secret", nil, 0o600), r.a.put("open", "x"), ann.put("home/a/k", "1"), ann.put("home/a/k", "2"))
+		r.files.WriteFile("secret", nil, 0o600), r.a.put("open", "x"), ann.put("home/a/k", "1"),
+		ann.put("home/a/k", "2"))
 	old := *must(r.a.putWith("closed/k", "1", s3.PutObjectInput{})).VersionId
 	r.ok(r.a.put("closed/k", "2"))
 	owner := must(r.files.Stat("home/a/k")).Sys().(*syscall.Stat_t)
@@ -98,7 +100,8 @@ func TestPublicBucketAndPresignedURLs(t *testing.T) {
 	r.equal([]int{status("GET", base+"/k", "Range", "bytes=1-", "If-Range", etagOf("new")),
 		status("GET", base+"/k", "Range", "bytes=1-", "If-Range", etagOf("old"))}, "[206 200]")
 	for _, request := range []string{"GET /secret", "GET ", "GET ?versions", "GET ?uploads", "GET ?lifecycle",
-		"GET /k?tagging", "GET /k?versionId=" + old, "PUT /k", "DELETE /k", "POST /k?uploads", "DELETE ?lifecycle"} {
+		"GET ?cors", "GET ?policy", "GET ?acl", "GET /k?tagging",
+		"GET /k?versionId=" + old, "PUT /k", "DELETE /k", "POST /k?uploads", "DELETE ?lifecycle"} {
 		method, rest, _ := strings.Cut(request, " ")
 		r.equal([]any{request, status(method, base+rest)}, []any{request, 403})
 	}
@@ -114,7 +117,8 @@ func TestCORS(t *testing.T) {
 	}
 	r.equal(preflight(), "")
 	must(r.a.PutBucketCors(r.Context(), &s3.PutBucketCorsInput{Bucket: one, CORSConfiguration: &types.CORSConfiguration{
-		CORSRules: []types.CORSRule{{AllowedMethods: []string{"PUT"}, AllowedOrigins: []string{"https://app.example"}}}}}))
+		CORSRules: []types.CORSRule{{AllowedMethods: []string{"PUT"},
+			AllowedOrigins: []string{"https://app.example"}}}}}))
 	r.equal(preflight(), "https://app.example")
 	must(r.a.DeleteBucketCors(r.Context(), &s3.DeleteBucketCorsInput{Bucket: one}))
 	r.equal(preflight(), "")

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net/http"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/versity/versitygw/auth"
@@ -39,9 +40,12 @@ const (
 const nobody = 65534
 
 // keyOf returns the key with which a request is signed, or nil. s3api has checked the signature by then.
-func (p *pool) keyOf(ctx context.Context) *mgmt.S3Key {
+func (p *pool) keyOf(ctx context.Context) *mgmt.S3Key { return p.keys[signer(ctx)] }
+
+// signer returns the ID of that key, or "".
+func signer(ctx context.Context) string {
 	account, _ := ctx.Value(string(utils.ContextKeyAccount)).(auth.Account)
-	return p.keys[account.Access]
+	return account.Access
 }
 
 // admit returns a bucket if the request may use it as it needs, and the request's key, if it acts by one.
@@ -77,7 +81,8 @@ func (b *backend) open(ctx context.Context, name string, n need) (*bucket.Bucket
 }
 
 // in does what a request asks in its bucket, and returns S3's error.
-func in[R any](ctx context.Context, b *backend, name string, n need, do func(*bucket.Bucket) (R, error)) (r R, _ error) {
+func in[R any](ctx context.Context, b *backend, name string, n need,
+	do func(*bucket.Bucket) (R, error)) (r R, _ error) {
 	found, err := b.open(ctx, name, n)
 	if err == nil {
 		r, err = do(found)
@@ -129,6 +134,10 @@ func (b *backend) count(name string, count func(*mgmt.S3Counters)) {
 		b.s.counters.add(def.Name, count)
 	}
 }
+
+// own copies a string out of the request's buffer, which the connection's next request overwrites. Whatever becomes
+// part of a path needs that, since the volume's caches keep names.
+func own(s string) string { return strings.Clone(s) }
 
 // text returns "" for nil.
 func text(s *string) string { return base.GetStringFromPtr(s) }

@@ -53,7 +53,7 @@ func (b *backend) CreateBucket(ctx context.Context, q *s3.CreateBucketInput, _ [
 		return denied("A key cannot make buckets. On a server, run: gofs s3 bucket create NAME VOLUME:/PATH, " +
 			"and give it to the key with: gofs s3 key set")
 	} else if *q.ObjectLockEnabledForBucket {
-		return s3err.GetAPIError(s3err.ErrNotImplemented)
+		return notImplemented("The bucket exists. Turn object lock on with PutObjectLockConfiguration.")
 	}
 	return s3err.GetBucketErr(s3err.ErrBucketAlreadyOwnedByYou, *q.Bucket)
 }
@@ -62,11 +62,13 @@ func (b *backend) DeleteBucket(context.Context, string) error {
 	return denied("A key cannot delete buckets. On a server, run: gofs s3 bucket delete NAME")
 }
 
-// GetBucketAcl is called for every request in a bucket, once it is authenticated. So it keeps a key from the calls that
-// s3api also makes for requests without one: GetBucketPolicy and GetBucketCors. For a public bucket, whose objects any
-// key may get, those are public too.
-func (b *backend) GetBucketAcl(ctx context.Context, q *s3.GetBucketAclInput) ([]byte, error) {
-	_, _, err := b.s.pool.Load().admit(ctx, *q.Bucket, toGet)
+// GetBucketAcl is called for every request in a bucket, after its signature has been checked. So it keeps a key from
+// another bucket's GetBucketPolicy and GetBucketCors, which cannot tell who asks. A request without a key comes this
+// far only if it is a preflight, or gets an object of a public bucket.
+func (b *backend) GetBucketAcl(ctx context.Context, q *s3.GetBucketAclInput) (_ []byte, err error) {
+	if signer(ctx) != "" {
+		_, _, err = b.s.pool.Load().admit(ctx, *q.Bucket, toGet)
+	}
 	return []byte(`{"Owner":"` + ownerID + `","Grantees":[{"Permission":"FULL_CONTROL","Access":"` + ownerID +
 		`","Type":"CanonicalUser"}]}`), err
 }
@@ -95,7 +97,12 @@ func (b *backend) settings(ctx context.Context, name string) (*bucket.Settings, 
 }
 
 func (b *backend) configure(ctx context.Context, name string, change func(*bucket.Settings)) error {
-	return b.change(ctx, name, func(found *bucket.Bucket) error { return found.Configure(change) })
+	return b.change(ctx, name, func(found *bucket.Bucket) error {
+		return found.Configure(func(s *bucket.Settings) error {
+			change(s)
+			return nil
+		})
+	})
 }
 
 // GetBucketCors also serves preflight requests, which have no key.
@@ -153,10 +160,5 @@ func (b *backend) GetBucketVersioning(ctx context.Context, name string) (
 }
 
 func (b *backend) PutBucketVersioning(ctx context.Context, name string, status types.BucketVersioningStatus) error {
-	return b.configure(ctx, name, func(s *bucket.Settings) { s.Versioning = status })
-}
-
-// GetObjectLockConfiguration says that there is none. s3api then refuses the requests that ask for a lock.
-func (b *backend) GetObjectLockConfiguration(_ context.Context, name string) ([]byte, error) {
-	return nil, s3err.GetBucketErr(s3err.ErrObjectLockConfigurationNotFound, name)
+	return b.change(ctx, name, func(found *bucket.Bucket) error { return found.SetVersioning(status) })
 }

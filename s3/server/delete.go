@@ -20,7 +20,7 @@ const deletesAtOnce = 32
 
 func (b *backend) DeleteObject(ctx context.Context, q *s3.DeleteObjectInput) (*s3.DeleteObjectOutput, error) {
 	return in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*s3.DeleteObjectOutput, error) {
-		done, err := found.Delete(*q.Key, text(q.VersionId), deleteCondition(base.ObjectDeletePreconditions{
+		done, err := found.Delete(own(*q.Key), text(q.VersionId), deleteCondition(base.ObjectDeletePreconditions{
 			IfMatch: q.IfMatch, IfMatchLastModTime: q.IfMatchLastModifiedTime, IfMatchSize: q.IfMatchSize}))
 		return &s3.DeleteObjectOutput{VersionId: optional(done.Version), DeleteMarker: &done.Marker}, err
 	})

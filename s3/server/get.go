@@ -29,7 +29,9 @@ func (b *backend) get(ctx context.Context, name, key, version string, n need) (*
 	if version != "" {
 		n = max(n, toRead)
 	}
-	return in(ctx, b, name, n, func(found *bucket.Bucket) (*bucket.OpenObject, error) { return found.Get(key, version) })
+	return in(ctx, b, name, n, func(found *bucket.Bucket) (*bucket.OpenObject, error) {
+		return found.Get(own(key), own(version))
+	})
 }
 
 func (b *backend) GetObject(ctx context.Context, q *s3.GetObjectInput) (*s3.GetObjectOutput, error) {
@@ -52,7 +54,8 @@ func (b *backend) prepareGet(ctx context.Context, q *s3.GetObjectInput) (
 	_ *bucket.OpenObject, r *s3.GetObjectOutput, offset int64, err error) {
 	o, err := b.get(ctx, *q.Bucket, *q.Key, text(q.VersionId), toGet)
 	if err != nil && o != nil {
-		return nil, &s3.GetObjectOutput{DeleteMarker: new(true), VersionId: &o.Version, LastModified: &o.Modified}, 0, err
+		r = &s3.GetObjectOutput{DeleteMarker: new(true), VersionId: &o.Version, LastModified: &o.Modified}
+		return nil, r, 0, err
 	} else if err != nil {
 		return nil, nil, 0, err
 	}
@@ -60,7 +63,9 @@ func (b *backend) prepareGet(ctx context.Context, q *s3.GetObjectInput) (
 		VersionId: shownVersion(o.Object, text(q.VersionId)), Metadata: o.User, TagCount: optional(int32(len(o.Tags))),
 		ContentType: &o.ContentType, ContentEncoding: optional(o.ContentEncoding),
 		ContentDisposition: optional(o.ContentDisposition), ContentLanguage: optional(o.ContentLanguage),
-		CacheControl: optional(o.CacheControl), ExpiresString: optional(o.Expires)}
+		CacheControl: optional(o.CacheControl), ExpiresString: optional(o.Expires),
+		ObjectLockMode:            types.ObjectLockMode(modeOf(o.Retention)),
+		ObjectLockRetainUntilDate: optional(o.Retention.Until)}
 	err = base.EvaluatePreconditions(*r.ETag, o.Modified.Truncate(time.Second), base.PreConditions{IfMatch: q.IfMatch,
 		IfNoneMatch: q.IfNoneMatch, IfModSince: q.IfModifiedSince, IfUnmodeSince: q.IfUnmodifiedSince})
 	if err == nil {
@@ -122,6 +127,7 @@ func (b *backend) HeadObject(ctx context.Context, q *s3.HeadObjectInput) (*s3.He
 		ContentType: r.ContentType, ContentEncoding: r.ContentEncoding, ContentDisposition: r.ContentDisposition,
 		ContentLanguage: r.ContentLanguage, CacheControl: r.CacheControl, ExpiresString: r.ExpiresString,
 		ContentLength: r.ContentLength, ContentRange: r.ContentRange, PartsCount: r.PartsCount,
+		ObjectLockMode: r.ObjectLockMode, ObjectLockRetainUntilDate: r.ObjectLockRetainUntilDate,
 		ChecksumType: r.ChecksumType}, checksumIn(r)), err
 }
 
@@ -166,7 +172,8 @@ func (b *backend) source(ctx context.Context, header string, when base.PreCondit
 	} else if err != nil {
 		return nil, err
 	}
-	if err := base.EvaluateCopySourcePreconditions(*quoted(o.ETag), o.Modified.Truncate(time.Second), when); err != nil {
+	err = base.EvaluateCopySourcePreconditions(*quoted(o.ETag), o.Modified.Truncate(time.Second), when)
+	if err != nil {
 		o.Close()
 		return nil, err
 	}

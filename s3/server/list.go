@@ -21,6 +21,7 @@ import (
 )
 
 func (b *backend) list(ctx context.Context, name string, q bucket.Query) (*bucket.Page, error) {
+	q.Prefix = own(q.Prefix)
 	return in(ctx, b, name, toRead, func(found *bucket.Bucket) (*bucket.Page, error) { return found.List(q) })
 }
 

@@ -13,7 +13,8 @@ import (
 
 // listOld is list with the first version of the request.
 func (c client) listOld(prefix, delimiter string, limit int32, eachPage func()) (all []string) {
-	for q := (&s3.ListObjectsInput{Bucket: one, Prefix: &prefix, Delimiter: &delimiter, MaxKeys: &limit}); ; eachPage() {
+	for q := (&s3.ListObjectsInput{Bucket: one, Prefix: &prefix, Delimiter: &delimiter,
+		MaxKeys: &limit}); ; eachPage() {
 		page, from := must(c.ListObjects(c.ctx, q)), len(all)
 		for _, o := range page.Contents {
 			all = append(all, *o.Key)
@@ -66,7 +67,8 @@ func TestListingsAgreeWithASortedList(t *testing.T) {
 	}
 	for _, after := range []string{"a", "a/", "a-b/a", "a0/zz", "zz"} {
 		page := must(r.b.ListObjectsV2(r.Context(), &s3.ListObjectsV2Input{Bucket: one, StartAfter: &after}))
-		r.equal(len(page.Contents), len(slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return k <= after })))
+		r.equal(len(page.Contents), len(slices.DeleteFunc(slices.Clone(keys),
+			func(k string) bool { return k <= after })))
 	}
 	r.fails("InvalidArgument",
 		errOf(r.b.ListObjectsV2(r.Context(), &s3.ListObjectsV2Input{Bucket: one, ContinuationToken: new("!")})))

@@ -21,7 +21,7 @@ import (
 func inUpload[R any](ctx context.Context, b *backend, name, key, id *string, n need,
 	do func(*bucket.Upload) (R, error)) (R, error) {
 	return in(ctx, b, *name, n, func(found *bucket.Bucket) (r R, _ error) {
-		u, err := found.Upload(*key, *id)
+		u, err := found.Upload(own(*key), own(*id))
 		if err != nil {
 			return r, err
 		}
@@ -31,15 +31,18 @@ func inUpload[R any](ctx context.Context, b *backend, name, key, id *string, n n
 
 func (b *backend) CreateMultipartUpload(ctx context.Context, q s3response.CreateMultipartUploadInput) (
 	r s3response.InitiateMultipartUploadResult, _ error) {
-	tags, err := base.ParseObjectTags(text(q.Tagging))
-	if err != nil {
+	tags, errTags := base.ParseObjectTags(text(q.Tagging))
+	until, errLock := b.retainUntil(*q.Bucket, q.ObjectLockMode, q.ObjectLockRetainUntilDate,
+		q.ObjectLockLegalHoldStatus)
+	if err := cmp.Or(errTags, errLock); err != nil {
 		return r, err
 	}
 	meta := bucket.Meta{ContentType: text(q.ContentType), ContentEncoding: text(q.ContentEncoding),
 		ContentDisposition: text(q.ContentDisposition), ContentLanguage: text(q.ContentLanguage),
-		CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: tags}
+		CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: tags,
+		RetainUntil: until}
 	u, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*bucket.Upload, error) {
-		return found.Begin(*q.Key, meta, bucket.Checksum{Algorithm: q.ChecksumAlgorithm, Type: q.ChecksumType})
+		return found.Begin(own(*q.Key), meta, bucket.Checksum{Algorithm: q.ChecksumAlgorithm, Type: q.ChecksumType})
 	})
 	if err != nil {
 		return r, err
@@ -48,17 +51,20 @@ func (b *backend) CreateMultipartUpload(ctx context.Context, q s3response.Create
 }
 
 func (b *backend) UploadPart(ctx context.Context, q *s3.UploadPartInput) (*s3.UploadPartOutput, error) {
+	body := bodyOf(q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(q))
 	p, err := inUpload(ctx, b, q.Bucket, q.Key, q.UploadId, toWrite, func(u *bucket.Upload) (*bucket.Part, error) {
-		return u.PutPart(*q.PartNumber, bodyOf(q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(q)))
+		return u.PutPart(*q.PartNumber, body)
 	})
 	if err != nil {
+		drain(body)
 		return nil, err
 	}
 	b.count(*q.Bucket, func(c *mgmt.S3Counters) { c.Written += uint64(p.Size) })
 	return withChecksum(&s3.UploadPartOutput{ETag: quoted(p.ETag)}, p.Checksum), nil
 }
 
-func (b *backend) UploadPartCopy(ctx context.Context, q *s3.UploadPartCopyInput) (r s3response.CopyPartResult, _ error) {
+func (b *backend) UploadPartCopy(ctx context.Context, q *s3.UploadPartCopyInput) (
+	r s3response.CopyPartResult, _ error) {
 	src, err := b.source(ctx, *q.CopySource, base.PreConditions{IfMatch: q.CopySourceIfMatch,
 		IfNoneMatch: q.CopySourceIfNoneMatch, IfModSince: q.CopySourceIfModifiedSince,
 		IfUnmodeSince: q.CopySourceIfUnmodifiedSince})
@@ -95,7 +101,7 @@ func (b *backend) CompleteMultipartUpload(ctx context.Context, q *s3.CompleteMul
 		c.Parts = append(c.Parts, bucket.ChosenPart{Number: *p.PartNumber, ETag: *p.ETag, Checksum: checksumIn(&p)})
 	}
 	o, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*bucket.Object, error) {
-		return found.Complete(b.s.life, *q.Key, *q.UploadId, c, when)
+		return found.Complete(b.s.life, own(*q.Key), own(*q.UploadId), c, when)
 	})
 	if err != nil {
 		return r, "", err

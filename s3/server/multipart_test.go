@@ -85,7 +85,8 @@ func TestEqualPartsAreWrittenInPlace(t *testing.T) {
 	draft := r.draftOf(u)
 	listed := must(r.b.ListParts(r.Context(), &s3.ListPartsInput{Bucket: one, Key: u.key, UploadId: u.id,
 		PartNumberMarker: new("1"), MaxParts: new(int32(2))}))
-	r.equal([]any{draft.Size(), r.b.list("", "", 9), len(listed.Parts), *listed.NextPartNumberMarker, *listed.IsTruncated},
+	r.equal([]any{draft.Size(), r.b.list("", "", 9), len(listed.Parts), *listed.NextPartNumberMarker,
+		*listed.IsTruncated},
 		[]any{3 * partSize, "[]", 2, 3, true})
 	r.ok(r.b.complete(u, 1, 2, 3, 4), r.a.complete(u, 1, 2, 3, 4)) // the client has missed the first reply
 	r.holds("k", parts...)
@@ -93,7 +94,8 @@ func TestEqualPartsAreWrittenInPlace(t *testing.T) {
 
 	// The SDK compares the checksum with the bytes.
 	_, whole, err := r.a.getWith("k", s3.GetObjectInput{ChecksumMode: "ENABLED"})
-	r.equal([]any{err, whole.ChecksumCRC32 != nil, whole.ChecksumType, *whole.ContentType}, "[<nil> true FULL_OBJECT a/b]")
+	r.equal([]any{err, whole.ChecksumCRC32 != nil, whole.ChecksumType, *whole.ContentType},
+		"[<nil> true FULL_OBJECT a/b]")
 	for i, want := range parts {
 		got, reply, err := r.a.getWith("k", s3.GetObjectInput{PartNumber: new(int32(i + 1))})
 		r.equal([]any{got == want, *reply.PartsCount, err}, "[true 4 <nil>]")

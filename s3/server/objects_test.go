@@ -57,21 +57,23 @@ func TestMetadataAndTags(t *testing.T) {
 			Tagging: &types.Tagging{TagSet: []types.Tag{{Key: new("z"), Value: new("3")}}}}))
 		tags := must(r.a.GetObjectTagging(r.Context(), &s3.GetObjectTaggingInput{Bucket: one, Key: &key})).TagSet
 		after := r.a.head(key)
-		r.equal([]any{len(tags), *tags[0].Value, *after.ETag, after.Metadata}, []any{1, 3, *before.ETag, before.Metadata})
+		r.equal([]any{len(tags), *tags[0].Value, *after.ETag, after.Metadata},
+			[]any{1, 3, *before.ETag, before.Metadata})
 	}
 	r.equal(*r.a.head("page.html").ContentType, "text/html; charset=utf-8")
 }
 
 func TestFileChangedOnAMountGetsAnotherETag(t *testing.T) {
 	r := newRig(t)
-	must(r.a.putWith("k", "aaaa", s3.PutObjectInput{ChecksumAlgorithm: "CRC32", Metadata: map[string]string{"md5": "a"}}))
+	must(r.a.putWith("k", "aaaa", s3.PutObjectInput{ChecksumAlgorithm: "CRC32",
+		Metadata: map[string]string{"md5": "a"}}))
 	r.ok(r.files.Rename("k", "moved"), r.files.Rename("moved", "k"))
 	r.equal(*r.b.head("k").ETag, etagOf("aaaa"))
 	seen, mtime := map[string]bool{etagOf("aaaa"): true}, must(r.files.Stat("k")).ModTime()
-	for _, body := range []string{"bbbb", "cccc"} {
+	for _, body := range []string{"bbbb", "cccc", "dddd"} {
 		f := must(r.files.OpenFile("k", os.O_WRONLY, 0))
 		r.ok(errOf(f.WriteString(body)), f.Close())
-		if body == "bbbb" {
+		if body != "dddd" {
 			r.ok(r.files.Chtimes("k", time.Time{}, mtime))
 		}
 		h := r.b.head("k")
@@ -88,7 +90,8 @@ func TestFileChangedOnAMountGetsAnotherETag(t *testing.T) {
 
 func TestKeysThatCannotBeFiles(t *testing.T) {
 	r := newRig(t)
-	r.ok(r.a.put("file", "x"), r.a.put("dir/file", "x"), r.files.Symlink("../two", "out"), r.files.Symlink("file", "in"),
+	r.ok(r.a.put("file", "x"), r.a.put("dir/file", "x"), r.files.Symlink("../two", "out"),
+		r.files.Symlink("file", "in"),
 		r.files.Symlink(".gofs-s3", "state"), r.files.Mknod("pipe", os.ModeNamedPipe|0o666, 0))
 	must(r.a.PutObject(r.Context(), &s3.PutObjectInput{Bucket: two, Key: new("secret")}))
 	before := r.tree()
@@ -121,7 +124,8 @@ func TestDirectoriesGoWithTheirObjects(t *testing.T) {
 	r.ok(r.files.Mkdir("mounted", 0o750), r.a.put("mounted/a/k", ""), r.a.put("x/y/k", ""), r.a.put("x/folder/", ""),
 		r.a.put("x/folder/k", ""))
 	r.equal(r.b.list("", "", 9), "[mounted/a/k x/folder/ x/folder/k x/y/k]")
-	r.equal([]any{r.b.list("x/folder/", "/", 9), *r.b.head("x/folder/").ETag}, []any{"[x/folder/ x/folder/k]", etagOf("")})
+	r.equal([]any{r.b.list("x/folder/", "/", 9), *r.b.head("x/folder/").ETag},
+		[]any{"[x/folder/ x/folder/k]", etagOf("")})
 	deleted := must(r.b.DeleteObjects(r.Context(), &s3.DeleteObjectsInput{Bucket: one, Delete: &types.Delete{
 		Objects: []types.ObjectIdentifier{{Key: new("mounted/a/k")}, {Key: new("x/y/k")}, {Key: new("x/folder/k")},
 			{Key: new("never")}}}}))
@@ -187,7 +191,8 @@ func TestConditionalWritesHaveOneWinner(t *testing.T) {
 			}
 			r.fails("PreconditionFailed", errOf(r.a.DeleteObject(r.Context(),
 				&s3.DeleteObjectInput{Bucket: one, Key: new("n"), IfMatch: new(etagOf("0"))})))
-			must(r.a.DeleteObject(r.Context(), &s3.DeleteObjectInput{Bucket: one, Key: new("n"), IfMatch: r.a.head("n").ETag}))
+			must(r.a.DeleteObject(r.Context(),
+				&s3.DeleteObjectInput{Bucket: one, Key: new("n"), IfMatch: r.a.head("n").ETag}))
 			r.fails("NoSuchKey", errOf(r.a.putWith("n", "", s3.PutObjectInput{IfMatch: new(etagOf("0"))})))
 		})
 	}
@@ -233,7 +238,8 @@ func TestCopy(t *testing.T) {
 		s3.CopyObjectInput{MetadataDirective: "REPLACE", Metadata: map[string]string{"m": "2"}}))
 	h = r.a.head("mounted")
 	r.equal([]any{r.a.get("mounted") == body, *h.ETag, h.Metadata}, []any{true, etagOf(body), "map[m:2]"})
-	r.fails("PreconditionFailed", errOf(copyTo(one, "x", "two/k", s3.CopyObjectInput{CopySourceIfMatch: new(etagOf(""))})),
+	r.fails("PreconditionFailed", errOf(copyTo(one, "x", "two/k",
+		s3.CopyObjectInput{CopySourceIfMatch: new(etagOf(""))})),
 		errOf(copyTo(one, "back", "two/k", s3.CopyObjectInput{IfNoneMatch: new("*")})))
 	r.fails("NoSuchKey", errOf(copyTo(one, "x", "two/none", s3.CopyObjectInput{})))
 	r.equal(r.tree(), "[a b back mounted]")
@@ -269,4 +275,19 @@ func TestOutageIsNoMissingObject(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 	}
 	r.equal([]any{r.b.get("k"), r.servers[0].Status().Unreachable}, "[z map[]]")
+}
+
+// The strings of a request are overwritten by the next one on its connection, while the caches still have its names.
+func TestNamesOutlastTheirRequests(t *testing.T) {
+	r := newRig(t)
+	var want []string
+	for i := 0; i < 150 && !t.Failed(); i++ {
+		dir, key := fmt.Sprintf("%03d/", i), fmt.Sprintf("k%03d", i)
+		r.equal([]any{r.a.get(key), r.a.list(dir, "/", 9)}, "[NoSuchKey []]")
+		r.ok(r.a.put(key, key), r.a.put(dir+"k", ""))
+		r.equal([]any{r.a.get(key), r.a.list(dir, "/", 9)}, []any{key, []string{dir + "k"}})
+		r.ok(errOf(r.a.delete(key)))
+		want = append(want, dir)
+	}
+	r.equal(r.b.list("", "/", 1000), want)
 }

@@ -3,15 +3,8 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io"
-	"net/http"
-	"os"
-	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
-	"github.com/versity/versitygw/s3api/middlewares"
-	"github.com/versity/versitygw/s3err"
 	"github.com/versity/versitygw/s3response"
 
 	base "github.com/versity/versitygw/backend"
@@ -23,7 +16,9 @@ import (
 func (b *backend) PutObject(ctx context.Context, q s3response.PutObjectInput) (r s3response.PutObjectOutput, _ error) {
 	tags, errTags := base.ParseObjectTags(text(q.Tagging))
 	when, errWhen := putCondition(q.IfMatch, q.IfNoneMatch)
-	if err := cmp.Or(errTags, errWhen); err != nil {
+	until, errLock := b.retainUntil(*q.Bucket, q.ObjectLockMode, q.ObjectLockRetainUntilDate,
+		q.ObjectLockLegalHoldStatus)
+	if err := cmp.Or(errTags, errWhen, errLock); err != nil {
 		return r, err
 	}
 	// These may come from the fields of a form, which refuseUnsupported does not see.
@@ -35,11 +30,14 @@ func (b *backend) PutObject(ctx context.Context, q s3response.PutObjectInput) (r
 	}
 	meta := bucket.Meta{ContentType: text(q.ContentType), ContentEncoding: text(q.ContentEncoding),
 		ContentDisposition: text(q.ContentDisposition), ContentLanguage: text(q.ContentLanguage),
-		CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: tags}
+		CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: tags,
+		RetainUntil: until}
+	body := bodyOf(q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(&q))
 	o, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*bucket.Object, error) {
-		return found.Put(*q.Key, bodyOf(q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(&q)), meta, when)
+		return found.Put(own(*q.Key), body, meta, when)
 	})
 	if err != nil {
+		drain(body)
 		return r, err
 	}
 	b.count(*q.Bucket, func(c *mgmt.S3Counters) { c.Written += uint64(o.Size) })
@@ -60,34 +58,13 @@ func putCondition(ifMatch, ifNoneMatch *string) (bucket.Condition, error) {
 	}, base.ValidateObjectPutPreconditionHeaders(ifMatch, ifNoneMatch)
 }
 
-// bodyOf returns the body of an upload, with the checksum in its headers. One in a trailer is checked by r.
-func bodyOf(r io.Reader, size int64, algorithm types.ChecksumAlgorithm, sum bucket.Checksum) bucket.Body {
-	if trailing, ok := r.(middlewares.ChecksumReader); ok {
-		algorithm = cmp.Or(types.ChecksumAlgorithm(strings.ToUpper(trailing.Algorithm())), algorithm)
-	}
-	sum.Algorithm = cmp.Or(sum.Algorithm, algorithm)
-	return bucket.Body{Reader: fromClient{r}, Size: size, Checksum: sum}
-}
-
-// fromClient blames the errors of a connection on the client.
-type fromClient struct{ io.Reader }
-
-func (r fromClient) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if _, isS3 := err.(s3err.S3Error); err == nil || err == io.EOF || isS3 {
-		return n, err
-	} else if errors.Is(err, os.ErrDeadlineExceeded) {
-		return n, s3err.APIError{Code: "RequestTimeout", HTTPStatusCode: http.StatusBadRequest,
-			Description: "Nothing more of the body has arrived for a minute."}
-	}
-	return n, s3err.GetAPIError(s3err.ErrIncompleteBody)
-}
-
 func (b *backend) CopyObject(ctx context.Context, q s3response.CopyObjectInput) (
 	r s3response.CopyObjectOutput, _ error) {
 	tags, errTags := base.ParseObjectTags(text(q.Tagging))
 	when, errWhen := putCondition(q.IfMatch, q.IfNoneMatch)
-	if err := cmp.Or(errTags, errWhen); err != nil {
+	until, errLock := b.retainUntil(*q.Bucket, q.ObjectLockMode, q.ObjectLockRetainUntilDate,
+		q.ObjectLockLegalHoldStatus)
+	if err := cmp.Or(errTags, errWhen, errLock); err != nil {
 		return r, err
 	}
 	src, err := b.source(ctx, *q.CopySource, base.PreConditions{IfMatch: q.CopySourceIfMatch,
@@ -103,22 +80,23 @@ func (b *backend) CopyObject(ctx context.Context, q s3response.CopyObjectInput) 
 			ContentDisposition: text(q.ContentDisposition), ContentLanguage: text(q.ContentLanguage),
 			CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: src.Tags}
 	}
-	if q.TaggingDirective == types.TaggingDirectiveReplace {
+	if meta.RetainUntil = until; q.TaggingDirective == types.TaggingDirectiveReplace {
 		meta.Tags = tags
 	}
 	o, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*bucket.Object, error) {
-		return found.Copy(*q.Key, src, q.ChecksumAlgorithm, meta, when)
+		return found.Copy(own(*q.Key), src, q.ChecksumAlgorithm, meta, when)
 	})
 	if err != nil {
 		return r, err
 	}
-	return s3response.CopyObjectOutput{VersionId: shownVersion(o, ""), CopySourceVersionId: shownVersion(src.Object, ""),
+	return s3response.CopyObjectOutput{VersionId: shownVersion(o, ""),
+		CopySourceVersionId: shownVersion(src.Object, ""),
 		CopyObjectResult: withChecksum(&s3response.CopyObjectResult{ETag: quoted(o.ETag), LastModified: &o.Modified,
 			ChecksumType: o.Checksum.Type}, o.Checksum)}, nil
 }
 
 func (b *backend) PutObjectTagging(ctx context.Context, name, key, version string, tags map[string]string) error {
-	return b.change(ctx, name, func(found *bucket.Bucket) error { return found.SetTags(key, version, tags) })
+	return b.change(ctx, name, func(found *bucket.Bucket) error { return found.SetTags(own(key), version, tags) })
 }
 
 func (b *backend) DeleteObjectTagging(ctx context.Context, name, key, version string) error {

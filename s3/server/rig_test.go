@@ -24,6 +24,7 @@ import (
 	"github.com/gofs/gofs/client/gofs"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/memvolume"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // A rig is two servers with the buckets "one" and "two", in /s3 of a volume in memory.
@@ -40,11 +41,12 @@ type rig struct {
 	a, b client
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T, amend ...func(*volgen.Volume)) *rig {
 	t.Parallel()
-	r := &rig{T: t, volume: memvolume.New(t)}
+	r := &rig{T: t, volume: memvolume.New(t, amend...)}
 	r.config = mgmt.S3Config{
-		Buckets: []mgmt.S3Bucket{{Name: "one", Volume: "v", Path: "/s3/one"}, {Name: "two", Volume: "v", Path: "/s3/two"}},
+		Buckets: []mgmt.S3Bucket{{Name: "one", Volume: "v", Path: "/s3/one"},
+			{Name: "two", Volume: "v", Path: "/s3/two"}},
 		Keys: []mgmt.S3Key{{ID: "root", Buckets: []string{"one", "two"}, Created: time.Unix(2, 0)},
 			{ID: "reader", Buckets: []string{"one"}, ReadOnly: true},
 			{ID: "ann", Buckets: []string{"one", "two"}, UID: 1000, GID: 1000, Created: time.Unix(1, 0)}}}

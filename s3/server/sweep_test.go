@@ -36,7 +36,8 @@ func TestObjectsExpire(t *testing.T) {
 	r.fails("NoSuchLifecycleConfiguration",
 		errOf(r.a.GetBucketLifecycleConfiguration(r.Context(), &s3.GetBucketLifecycleConfigurationInput{Bucket: one})))
 	r.fails("InvalidArgument", r.a.setRules(types.LifecycleRule{Expiration: afterDays(0)}))
-	r.fails("NotImplemented", r.a.setRules(types.LifecycleRule{Transitions: []types.Transition{{StorageClass: "GLACIER"}}}))
+	r.fails("NotImplemented",
+		r.a.setRules(types.LifecycleRule{Transitions: []types.Transition{{StorageClass: "GLACIER"}}}))
 	r.ok(r.a.setRules(
 		types.LifecycleRule{Filter: &types.LifecycleRuleFilter{Prefix: new("logs/")}, Expiration: afterDays(2)},
 		types.LifecycleRule{Expiration: afterDays(1), Filter: &types.LifecycleRuleFilter{
@@ -59,9 +60,11 @@ func TestVersionsExpire(t *testing.T) {
 	r := newRig(t)
 	r.a.setVersioning("Enabled")
 	r.ok(r.a.put("a", "1"), r.a.put("a", "2"), r.a.put("a", "3"), r.a.put("b", "4"), errOf(r.a.delete("b")),
-		r.a.setRules(types.LifecycleRule{Prefix: new("a"), NoncurrentVersionExpiration: &types.NoncurrentVersionExpiration{
-			NoncurrentDays: new(int32(1)), NewerNoncurrentVersions: new(int32(1))}},
-			types.LifecycleRule{Prefix: new("b"), Expiration: &types.LifecycleExpiration{ExpiredObjectDeleteMarker: new(true)},
+		r.a.setRules(types.LifecycleRule{Prefix: new("a"),
+			NoncurrentVersionExpiration: &types.NoncurrentVersionExpiration{
+				NoncurrentDays: new(int32(1)), NewerNoncurrentVersions: new(int32(1))}},
+			types.LifecycleRule{Prefix: new("b"),
+				Expiration:                  &types.LifecycleExpiration{ExpiredObjectDeleteMarker: new(true)},
 				NoncurrentVersionExpiration: &types.NoncurrentVersionExpiration{NoncurrentDays: new(int32(2))}},
 			types.LifecycleRule{Expiration: afterDays(3)}))
 	for days, want := range []string{"[3 2 1 - 4]", "[3 2 - 4]", "[3 2]", "[- 3 2]"} {

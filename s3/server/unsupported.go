@@ -8,17 +8,18 @@ import (
 	"github.com/versity/versitygw/s3api/controllers"
 )
 
-const noEncryption = "gofs stores objects as plain files, and does not encrypt them. Encrypt in the client, or the disks."
+const noEncryption = "Objects are plain files, which gofs does not encrypt. Encrypt in the client, or the disks."
 
 // refuseUnsupported answers the requests that ask for something which s3api would pass over in silence. A presigned
 // request has its headers in the query.
 func (s *Server) refuseUnsupported() fiber.Handler {
 	return controllers.WrapMiddleware(func(ctx fiber.Ctx) error {
 		bucket, _, _ := strings.Cut(strings.TrimPrefix(ctx.Path(), "/"), "/")
-		def, why := s.pool.Load().buckets[bucket], ""
+		def := s.pool.Load().buckets[bucket]
+		public, why := def != nil && def.Public, ""
 		check := func(name, value []byte) bool {
 			if len(name) > 6 && strings.EqualFold(string(name[:6]), "x-amz-") {
-				why = cmp.Or(why, unsupported(strings.ToLower(string(name[6:])), string(value), def != nil && def.Public))
+				why = cmp.Or(why, unsupported(strings.ToLower(string(name[6:])), string(value), public))
 			}
 			return true
 		}

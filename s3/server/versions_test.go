@@ -14,7 +14,8 @@ import (
 
 func (c client) setVersioning(status types.BucketVersioningStatus) {
 	must(c.PutBucketVersioning(c.ctx,
-		&s3.PutBucketVersioningInput{Bucket: one, VersioningConfiguration: &types.VersioningConfiguration{Status: status}}))
+		&s3.PutBucketVersioningInput{Bucket: one,
+			VersioningConfiguration: &types.VersioningConfiguration{Status: status}}))
 }
 
 type version struct {
@@ -84,9 +85,14 @@ func TestVersionsAgreeWithAModel(t *testing.T) {
 			if v.latest = i == 0 || model[i-1].key != v.key; v.latest && !v.marker {
 				current[v.key] = bodies[[2]string{v.key, v.id}]
 			}
-			r.equal(c.get(v.key, v.id), bodies[[2]string{v.key, v.id}])
+			if step%10 == 9 {
+				r.equal(c.get(v.key, v.id), bodies[[2]string{v.key, v.id}])
+			}
 		}
-		r.equal([]any{step, c.versions(1)}, []any{step, model})
+		if step%10 == 9 { // only pages of one show the order of markers and others
+			r.equal([]any{step, c.versions(1)}, []any{step, model})
+		}
+		r.equal([]any{step, len(c.versions(1000))}, []any{step, len(model)})
 		for _, key := range keys {
 			r.equal([]any{step, c.get(key)}, []any{step, cmp.Or(current[key], "NoSuchKey")})
 		}

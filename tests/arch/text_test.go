@@ -139,7 +139,8 @@ func expand(ref string) []string {
 // TestNoWaitByTheCalendar: Unix nanoseconds jump when the machine's clock is set, and so would a wait or a promise that
 // is counted in them. xlator.Instant does not. The exceptions show dates to people, or only need a unique number.
 func TestNoWaitByTheCalendar(t *testing.T) {
-	dates := []string{"server/mgmt/metrics/metrics.go", "xlators/iostats/top.go", "ec/versions.go"}
+	dates := []string{"server/mgmt/metrics/metrics.go", "xlators/iostats/top.go", "ec/versions.go",
+		"s3/bucket/history.go"}
 	names, text := files(t, ".go")
 	for _, name := range names {
 		isTest := strings.HasSuffix(name, "_test.go") || strings.HasPrefix(name, "tests/")

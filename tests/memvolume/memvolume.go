@@ -14,10 +14,12 @@ import (
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -28,8 +30,8 @@ type Test interface {
 	Fatal(...any)
 }
 
-// A Volume has three bricks, and lasts until its test ends. Its top directory belongs to the test's user. It is used by
-// one goroutine at a time.
+// A Volume has three bricks, and lasts until its test ends. Its top directory belongs to the test's user, and its
+// clients count as running on a server. It is used by one goroutine at a time.
 type Volume struct {
 	t       Test
 	def     volgen.Volume
@@ -42,9 +44,12 @@ type Volume struct {
 	crashes uint64
 }
 
-// New starts a Volume at the newest feature level.
-func New(t Test) *Volume {
+// New starts a Volume at the newest feature level, or as amend defines it.
+func New(t Test, amend ...func(*volgen.Volume)) *Volume {
 	v := &Volume{t: t, def: volgen.Volume{Name: "v", Level: feature.Newest, ID: fop.NewGFID().String(), Replica: 3}}
+	for _, change := range amend {
+		change(&v.def)
+	}
 	for i := range v.def.Replica {
 		v.def.Bricks = append(v.def.Bricks,
 			volgen.Brick{ID: fmt.Sprint("v-client-", i), Host: "127.0.0.1", Path: fmt.Sprint("/", i)})
@@ -53,6 +58,7 @@ func New(t Test) *Volume {
 		s, err := stack.Open(volgen.BrickGraph(&v.def, i).String(), stack.Config{Substitutes: map[string]xlator.New{
 			"storage/posix": newDisk, "features/snapshot": stack.Omit, "features/index": stack.Omit}})
 		v.check(err)
+		s.WORM.SetPolicy(volgen.WORMPolicy(&v.def))
 		v.bricks, v.stacks = append(v.bricks, s.Finish(stack.Restart{})), append(v.stacks, s)
 	}
 	v.serve()
@@ -86,9 +92,12 @@ func (v *Volume) check(err error) {
 
 func (v *Volume) serve() {
 	v.servers = nil
+	onServer := func(server.Origin, *wire.Hello) (permit.Rights, error) {
+		return permit.Rights{Server: true}, nil
+	}
 	for i, b := range v.bricks {
-		v.servers = append(v.servers, server.New(b,
-			server.Config{Volume: v.def.Name, VolumeID: v.def.ID, Brick: v.def.Bricks[i].Path, Crash: v.crashes}))
+		v.servers = append(v.servers, server.New(b, server.Config{Volume: v.def.Name, VolumeID: v.def.ID,
+			Brick: v.def.Bricks[i].Path, Crash: v.crashes, Auth: onServer}))
 	}
 }
 

@@ -191,6 +191,8 @@ var acting = []spec{
 		doc: "Files can be created and written, but never changed afterwards, renamed or deleted."},
 	{key: WORMFiles, opt: "worm-file-level", kind: boolean,
 		doc: "New files are sealed by chmod a-w or after the auto-commit period, and then retained."},
+	{key: WORMObjectLock, opt: "worm-object-lock", kind: boolean, def: "off", level: feature.S3,
+		doc: "S3 clients can lock objects, which WORM then protects. Other files are left alone."},
 	{key: WORMDeletable, opt: "worm-files-deletable", kind: boolean,
 		doc: "Sealed files can be deleted once their retention has ended."},
 	{key: WORMRetention, opt: "default-retention-period", kind: duration, max: 100 * longestDelay,

@@ -18,6 +18,8 @@ const (
 	WORMRetention = "features.default-retention-period"
 	WORMMode      = "features.retention-mode"
 	WORMCommit    = "features.auto-commit-period"
+	// WORMObjectLock is gofs's own.
+	WORMObjectLock = "features.worm-object-lock"
 	// WORMCompliance is the value of WORMMode under which no retention can be shortened.
 	WORMCompliance = "enterprise"
 )
@@ -32,16 +34,26 @@ func WORMPolicy(v *Volume) *retention.Policy {
 	p := &retention.Policy{Volume: parse.IsOn(option(WORM)), NewFiles: parse.IsOn(option(WORMFiles)),
 		Deletable: parse.IsOn(option(WORMDeletable)), Terms: retention.Terms{Retention: period(WORMRetention),
 			Commit: period(WORMCommit), Compliance: option(WORMMode) == WORMCompliance}}
-	if !p.Volume && !p.NewFiles && !v.Retains {
+	if !p.Volume && !p.NewFiles && !v.Retains && !parse.IsOn(option(WORMObjectLock)) {
 		return nil
 	}
 	return p
 }
 
+// ObjectLockMode returns the mode of the locks that objects on a volume can have, as S3 calls it, or "".
+func ObjectLockMode(v *Volume) string {
+	if option, _ := Get(v, WORMObjectLock); !parse.IsOn(option.Value) {
+		return ""
+	} else if WORMPolicy(v).Compliance {
+		return "COMPLIANCE"
+	}
+	return "GOVERNANCE"
+}
+
 // isWORMSetting reports whether key is an option of WORM.
 func isWORMSetting(key string) bool {
 	switch key {
-	case WORM, WORMFiles, WORMDeletable, WORMRetention, WORMMode, WORMCommit:
+	case WORM, WORMFiles, WORMDeletable, WORMRetention, WORMMode, WORMCommit, WORMObjectLock:
 		return true
 	}
 	return false

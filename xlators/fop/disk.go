@@ -69,7 +69,10 @@ func HandlePath(brick string, g GFID) string {
 // UploadMark is in the names under which the S3 server keeps unfinished uploads, such as ".NAME.gofs-s3-ID".
 const UploadMark = ".gofs-s3-"
 
-// IsUpload reports whether a name is one of those.
+// LockedMark begins the name under which the S3 server creates a copy of an object that WORM is to protect.
+const LockedMark = UploadMark + "locked-"
+
+// IsUpload reports whether a name has the UploadMark.
 func IsUpload(name string) bool {
 	return strings.HasPrefix(name, ".") && strings.Contains(name, UploadMark)
 }

@@ -58,7 +58,9 @@ func serve(ctx context.Context, p child.Process) error {
 		return err
 	}
 	routes := p.Routes(nil)
-	mgmt.AskS3Status.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.S3Status, error) { return s.Status(), nil })
+	mgmt.AskS3Status.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.S3Status, error) {
+		return s.Status(), nil
+	})
 	err = p.Serve(ctx, routes, mgmt.S3ConfigID, func(text string) error {
 		var cfg mgmt.S3Config
 		if err := json.Unmarshal([]byte(text), &cfg); err != nil {

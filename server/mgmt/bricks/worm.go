@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pkg/xattr"
@@ -183,7 +184,7 @@ func CheckNoneRetained(ctx context.Context, p *pool.Pool, v *store.Volume, d Des
 		&mgmt.ProtectedReq{Policy: *policy, Compliance: !d.EvenRelaxed, Patience: retainedSearchTime})
 	way := "In enterprise mode nothing overrides that"
 	if !policy.Compliance {
-		way = "To end all protection, reset features.worm and features.worm-file-level"
+		way = "To end all protection, reset features.worm, features.worm-file-level and features.worm-object-lock"
 	}
 	if found.Path != "" {
 		until := "for ever"
@@ -224,11 +225,14 @@ func InheritedWORM(ctx context.Context, p *pool.Pool, v *store.Volume) (options 
 	options = []store.Option{{Key: volgen.WORMFiles, Value: "on"},
 		{Key: volgen.WORMRetention, Value: strconv.FormatInt(min(found.Terms.Retention, math.MaxUint32), 10)},
 		{Key: volgen.WORMCommit, Value: strconv.FormatInt(min(found.Terms.Commit, math.MaxUint32), 10)}}
+	if strings.Contains("/"+found.Path, "/.gofs-s3/") { // a locked object, beside which new files have to stay free
+		options = []store.Option{{Key: volgen.WORMObjectLock, Value: "on"}}
+	}
 	if found.Terms.Compliance {
 		options = append(options, store.Option{Key: volgen.WORMMode, Value: volgen.WORMCompliance})
 	}
 	note = fmt.Sprintf("The volume has WORM files, so %s has been turned on, with the terms of %q\n",
-		volgen.WORMFiles, found.Path)
+		options[0].Key, found.Path)
 	if found.Terms.Compliance && volgen.RisksSplitBrain(volfiles.Definition(v)) {
 		options = append(options, store.Option{Key: "cluster.quorum-type", Value: "auto"})
 		note += "Their enterprise mode needs a quorum, so cluster.quorum-type is now auto\n"

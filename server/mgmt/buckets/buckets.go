@@ -17,7 +17,9 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/server/mgmt/web"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // Config names the other parts of the daemon.
@@ -80,7 +82,7 @@ func (sv *Service) createBucket(ctx context.Context, q *mgmt.BucketReq) (*mgmt.N
 	if s.Volumes[b.Volume].Status != store.Started {
 		r.Warnings = append(r.Warnings, "Requests will fail until you run 'gofs volume start "+b.Volume+"'.")
 	}
-	return &mgmt.NewBucket{S3Bucket: mgmt.S3Bucket(*b), S3Reply: *r, Endpoint: sv.endpoint(s)}, nil
+	return &mgmt.NewBucket{S3Bucket: describe(s, b), S3Reply: *r, Endpoint: sv.endpoint(s)}, nil
 }
 
 func publicly(public bool) string {
@@ -99,9 +101,17 @@ func (sv *Service) listBuckets(context.Context, *mgmt.None) ([]mgmt.S3Bucket, er
 func Describe(s *store.State) []mgmt.S3Bucket {
 	list := []mgmt.S3Bucket{}
 	for _, b := range s.Buckets {
-		list = append(list, mgmt.S3Bucket(b))
+		list = append(list, describe(s, &b))
 	}
 	return list
+}
+
+func describe(s *store.State, b *store.Bucket) mgmt.S3Bucket {
+	d := mgmt.S3Bucket{Name: b.Name, Volume: b.Volume, Path: b.Path, Created: b.Created, Public: b.Public}
+	if v := s.Volumes[b.Volume]; v != nil {
+		d.LockMode = volgen.ObjectLockMode(volfiles.Definition(v))
+	}
+	return d
 }
 
 // setBucket answers mgmt.BucketSet.
@@ -132,7 +142,7 @@ func (sv *Service) deleteBucket(ctx context.Context, q *mgmt.NameReq) (*mgmt.Del
 	if err != nil {
 		return nil, err
 	}
-	return &mgmt.DeletedBucket{S3Bucket: mgmt.S3Bucket(*b), S3Reply: *r}, nil
+	return &mgmt.DeletedBucket{S3Bucket: describe(sv.Pool.State(), b), S3Reply: *r}, nil
 }
 
 // current returns the state with all earlier changes, unless the pool's level is too low for S3.

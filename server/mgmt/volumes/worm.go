@@ -48,5 +48,5 @@ func describePolicy(p *retention.Policy) string {
 		return fmt.Sprintf("new files are sealed after %d s and retained for %d s, in %s mode", p.Commit,
 			p.Retention, mode)
 	}
-	return "new files are not protected, and the others keep their terms"
+	return "new files are not protected, except locked objects, and the others keep their terms"
 }

@@ -69,10 +69,11 @@ func (c *check) isSeal(in *inode, q *fop.SetattrReq) bool {
 		func(l fop.Link) bool { return isTemporary(l.Name) })
 }
 
-// isTemporary reports whether a name has the form .NAME.XXXXXX, under which rsync receives a file.
+// isTemporary reports whether a name has the form .NAME.XXXXXX, under which rsync receives a file, or is that of an
+// upload through S3.
 func isTemporary(name string) bool {
 	const suffix = len(".XXXXXX")
-	return len(name) > 1+suffix && name[0] == '.' && name[len(name)-suffix] == '.'
+	return len(name) > 1+suffix && name[0] == '.' && name[len(name)-suffix] == '.' || fop.IsUpload(name)
 }
 
 // seal makes a change of attributes that also seals a file until some time. If it is interrupted, the file is not

@@ -30,13 +30,18 @@ func (c *check) newFile() *inode {
 	return &inode{State: retention.State{Phase: retention.Writable, Terms: c.policy.Terms}}
 }
 
-// withTerms returns the xattrs of a new regular file.
-func (c *check) withTerms(xattrs []fop.Xattr) []fop.Xattr {
+// withTerms returns the xattrs of a new regular file. The S3 server chooses by the name which of its own files are
+// protected: none but the locked copies of objects, whose retention it sets when it seals them.
+func (c *check) withTerms(name string, xattrs []fop.Xattr) []fop.Xattr {
+	policy := *c.policy
+	if c.caller.Server && c.caller.UID == 0 && strings.HasPrefix(name, fop.UploadMark) {
+		policy.NewFiles, policy.Retention = strings.HasPrefix(name, fop.LockedMark), 0
+	}
 	at := c.time(&c.policy.Terms)
 	if at == fop.Unnoticed {
 		at.Sec = c.now.Latest
 	}
-	return slices.Concat(xattrs, c.policy.OfNewFile(at.Sec))
+	return slices.Concat(xattrs, policy.OfNewFile(at.Sec))
 }
 
 // Create implements xlator.Entries. The file is not sealed by time while it stays open.
@@ -45,7 +50,7 @@ func (e *Enforcer) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Create
 	isNew := c.makes(q.GFID, q.Xattrs, q.Mark)
 	if isNew {
 		q = new(*timed(&c, c.newFile(), q))
-		q.Xattrs = c.withTerms(q.Xattrs)
+		q.Xattrs = c.withTerms(q.Name, q.Xattrs)
 	}
 	r, err := then(&c, e.child.Create, q)
 	if err != nil {
@@ -65,7 +70,7 @@ func (e *Enforcer) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply,
 	_, isLinkto := fop.XattrOf(q.Xattrs, fop.LinktoXattr)
 	if c.makes(q.GFID, q.Xattrs, q.Mark) && q.Type == fop.TypeReg && !isLinkto {
 		q = new(*timed(&c, c.newFile(), q))
-		if q.Xattrs = c.withTerms(q.Xattrs); q.Copy != nil {
+		if q.Xattrs = c.withTerms(q.Name, q.Xattrs); q.Copy != nil {
 			q.Copy = new(*q.Copy)
 			q.Copy.Ctime = q.Caller.Time
 		}

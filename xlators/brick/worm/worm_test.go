@@ -389,3 +389,27 @@ func TestWholeVolume(t *testing.T) {
 	r.SetPolicy(nil)
 	r.expect(r.unlink(), nil)
 }
+
+// Anybody else could use these names to evade WORM, or to fill a volume for good.
+func TestS3ServerChoosesWhatIsProtected(t *testing.T) {
+	for _, newFiles := range []bool{false, true} {
+		policy := fileLevel(true)
+		r := newRig(t, policy)
+		policy.NewFiles = newFiles
+		for i, by := range []fop.Caller{{Server: true}, {Server: true, UID: 1}, {}} {
+			for name, chosen := range map[string]bool{fop.LockedMark: true, fop.UploadMark: false} {
+				r.caller, r.f = by, fop.NewGFID()
+				r.caller.Mount = 1
+				r.create(fmt.Sprint(name, i), r.f).Close()
+				r.expect(r.seal(), nil)
+				isSealed := r.set(fop.SetattrReq{Valid: fop.SetMode, Mode: 0o644}) != nil
+				if want := i == 0 && chosen || i > 0 && newFiles; isSealed != want {
+					t.Errorf("%s of %+v, with new files %v: sealed is %v", name, by, newFiles, isSealed)
+				} else if i == 0 && chosen {
+					r.expect(r.retainFor(5), nil) // for less than the volume's default
+					r.expect(r.retainFor(4), syscall.EROFS)
+				}
+			}
+		}
+	}
+}
