@@ -35,12 +35,13 @@ gofs volume start v
 mkdir device; gofs device add 10.97.0.1:$1/device force
 gofs volume set all cluster.brick-multiplex on
 gofs volume create small size 100M none
+gofs s3 bucket create bucket v
 mkdir mnt; gofs mount 10.97.0.1:/v mnt
 await sh -c 'cat /var/log/gofs/heald*.log | grep .'
-await test -S /run/gofs/gofs.nfs.socket -a -S /run/gofs/gofs.gateway.socket
+await test -S /run/gofs/gofs.nfs.socket -a -S /run/gofs/gofs.gateway.socket -a -S /run/gofs/gofs.s3.socket
 ls /var/log/gofs/bricks/shared-*.log
 for log in /var/log/gofs/*.log /var/log/gofs/bricks/*.log; do echo "an empty log is not rotated" >>$log; done
-before=$(pgrep -f 'gofs (daemon|brick|heald|mount|gateway|nfs)')
+before=$(pgrep -f 'gofs (daemon|brick|heald|mount|gateway|nfs)|gofs-s3 s3')
 logrotate -f -s state conf
 await sh -c '! ls -l /proc/[0-9]*/fd/* | grep "log[.]1"'
 kill -0 $before
