@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -117,21 +119,26 @@ func listXattr(attrs *[]string) action {
 
 // SetXattr creates or replaces an extended attribute. Its name has at most 255 bytes, and its value at most 64 KiB.
 func (v *Volume) SetXattr(name, attr string, value []byte) error {
-	return v.onInode("setxattr", name, follow, setXattr(attr, value))
+	return v.onInode("setxattr", name, follow, setXattr(attr, value, 0))
 }
 
 // SetXattr is Volume.SetXattr for an open file.
 func (f *File) SetXattr(attr string, value []byte) error {
-	return f.onInode("setxattr", setXattr(attr, value))
+	return f.onInode("setxattr", setXattr(attr, value, 0))
 }
 
-func setXattr(attr string, value []byte) action {
+// CreateXattr is SetXattr, but fails with EEXIST if the file has the attribute.
+func (f *File) CreateXattr(attr string, value []byte) error {
+	return f.onInode("setxattr", setXattr(attr, value, unix.XATTR_CREATE))
+}
+
+func setXattr(attr string, value []byte, flags uint32) action {
 	return onXattr(attr, func(c call, a *fop.Iatt) error {
 		if len(value) > 64<<10 {
 			return syscall.E2BIG
 		}
 		return c.dirs.with(c.ctx, a.GFID, a.GFID, func() error {
-			return c.changed(c.view.Setxattr(c.ctx, &fop.SetxattrReq{Req: c.req(), GFID: a.GFID,
+			return c.changed(c.view.Setxattr(c.ctx, &fop.SetxattrReq{Req: c.req(), GFID: a.GFID, Flags: flags,
 				Xattrs: []fop.Xattr{{Name: attr, Value: bytes.Clone(value)}}}))
 		})
 	})

@@ -22,7 +22,8 @@ const pieceBytes = 256 << 10
 // A Body is the bytes of an object or a part. It is read to its end, where its Reader may still refuse it.
 type Body struct {
 	io.Reader
-	Size int64 // in bytes
+	Size   int64 // in bytes
+	AtMost bool  // it may be shorter. Only Put takes such a body
 	// Checksum has the algorithm that the client asks for, if any, and the value that it expects, if it says so first.
 	Checksum Checksum
 }
@@ -42,7 +43,7 @@ func (b Body) copyTo(w io.Writer) (Digest, error) {
 		n, err := fill(piece, b.Reader)
 		if ended, left = err == io.EOF, left-int64(n); err != nil && !ended {
 			return Digest{}, err
-		} else if left < 0 || left > 0 && ended {
+		} else if left < 0 || left > 0 && ended && !b.AtMost {
 			return Digest{}, s3err.GetAPIError(s3err.ErrIncompleteBody)
 		} else if _, err := all.Write(piece[:n]); err != nil {
 			return Digest{}, err
@@ -74,15 +75,16 @@ func hashType(a types.ChecksumAlgorithm) utils.HashType {
 
 // body returns a range of the object.
 func (o *OpenObject) body(offset, length int64, algorithm types.ChecksumAlgorithm) Body {
-	return Body{io.NewSectionReader(o.File, offset, length), length, Checksum{Algorithm: algorithm}}
+	return Body{Reader: io.NewSectionReader(o.File, offset, length), Size: length,
+		Checksum: Checksum{Algorithm: algorithm}}
 }
 
-// copyTo copies a range of the object to the offset at of f, and returns its digest. That is the object's own, unless
-// that is opaque or anew is set.
+// copyTo copies a range of the object to the offset at of f, and returns its digest. That is the object's own,
+// unless anew is set.
 func (o *OpenObject) copyTo(f *gofs.File, at, offset, length int64, algorithm types.ChecksumAlgorithm,
 	anew bool) (Digest, error) {
 	digest, err := o.Digest, copyRange(f, at, o.File, offset, length)
-	if err == nil && (anew || o.Opaque) {
+	if err == nil && anew {
 		digest, err = o.body(offset, length, algorithm).copyTo(io.Discard)
 	}
 	if err != nil {

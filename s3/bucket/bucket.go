@@ -1,10 +1,10 @@
 package bucket
 
 import (
-	"crypto/rand"
 	"errors"
 	"io/fs"
 	"path"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/gofs/gofs/client/gofs"
@@ -23,6 +23,7 @@ type Bucket struct {
 	tree, root *gofs.Volume
 	path       string // of the directory, from the volume's top
 	memory     *Memory
+	opened     *atomic.Pointer[Bucket] // see state
 }
 
 // Open returns the bucket in a directory of v, which has to be a connection to a whole volume. The error matches
@@ -32,7 +33,7 @@ func Open(v *gofs.Volume, dir string, user User, memory *Memory) (*Bucket, error
 	if err != nil {
 		return nil, err
 	}
-	return (&Bucket{root: root, path: dir, memory: memory}).as(user), nil
+	return (&Bucket{root: root, path: dir, memory: memory, opened: &atomic.Pointer[Bucket]{}}).as(user), nil
 }
 
 func (b *Bucket) as(user User) *Bucket {
@@ -44,30 +45,13 @@ func (b *Bucket) as(user User) *Bucket {
 // Create makes the directory of a bucket unless it exists. Its missing parents belong to root.
 func Create(v *gofs.Volume, dir string, owner User, memory *Memory) error {
 	top := &Bucket{root: v.As(0, 0).WithoutSymlinks(), memory: memory}
-	above, name := path.Split(dir[1:])
-	if err := top.root.MkdirAll("/"+above, 0o755); err != nil {
+	if err := top.root.MkdirAll(path.Dir(dir), 0o755); err != nil {
 		return err
 	}
-	parent, err := top.openDirectory(top.root, above)
-	if err != nil {
+	if err := top.makeOwned(dir[1:]+"/", 0o755, owner); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	defer parent.close()
-	// The owner's first requests may be under way on other servers, so the name appears after the chown.
-	draft := draftName(name, rand.Text())
-	if err := parent.Mkdir(draft, 0o755); err != nil {
-		return err
-	}
-	if err = parent.Chown(draft, int(owner.UID), int(owner.GID)); err == nil {
-		err = parent.RenameOver(draft, name, nil)
-	}
-	if err != nil {
-		parent.Remove(draft)
-	}
-	if err != nil && !errors.Is(err, gofs.ErrChanged) && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return parent.sync()
+	return top.syncPath(dir[1:] + "/")
 }
 
 // isGone reports whether err says that a name does not exist, or that an inode has just lost its last one.

@@ -50,7 +50,7 @@ func (b *Bucket) Complete(ctx context.Context, key, id string, c Completion, whe
 		o, err = u.complete(ctx, c, when)
 	}
 	if errors.Is(err, s3err.GetNoSuchUploadErr(id)) && b.checkKey(key) == nil {
-		if o, _, _ = look(b.tree, key, key); o != nil && o.upload == id {
+		if o, _, _ = b.look(key); o != nil && o.upload == id {
 			err = b.confirmAgain(o, u)
 		}
 	}
@@ -229,7 +229,7 @@ func (u *Upload) assemble(whole, draft *gofs.File, parts []*Part) error {
 }
 
 func (u *Upload) copySpill(whole *gofs.File, offset int64, p *Part) error {
-	spill, err := u.bucket.root.Open(u.dir() + p.Spill)
+	spill, err := u.state.root.Open(u.dir() + p.Spill)
 	if isGone(err) { // the client has replaced the part meanwhile
 		return s3err.GetInvalidPartErr(u.ID, p.Number, p.ETag)
 	} else if err != nil {

@@ -1,11 +1,10 @@
 package bucket
 
 import (
-	"crypto/rand"
+	"cmp"
 	"errors"
 	"io/fs"
 	"slices"
-	"syscall"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
@@ -31,11 +30,12 @@ func (b *Bucket) Delete(key, version string, when Condition) (Deletion, error) {
 	case (s.Versioning == "" || isDirKey(key)) && version != "" && version != nullVersion:
 		return Deletion{Version: version}, nil
 	case isDirKey(key):
-		return Deletion{Version: version}, b.deleteDirectory(key, when)
+		return Deletion{Version: version}, b.deleteFolder(key, when)
 	}
 	for range mostTries {
 		var done Deletion
-		switch {
+		switch s, err = b.Settings(); {
+		case err != nil:
 		case s.Versioning == "":
 			done, err = Deletion{Version: version}, b.deleteOnly(key, when)
 		case version == "":
@@ -52,7 +52,7 @@ func (b *Bucket) Delete(key, version string, when Condition) (Deletion, error) {
 
 // toDelete returns the current object of a key, if it meets the condition. It is nil if there is none.
 func (b *Bucket) toDelete(key string, when Condition) (*Object, error) {
-	current, _, err := look(b.tree, key, key)
+	current, _, err := b.look(key)
 	if err != nil {
 		return nil, err
 	}
@@ -66,6 +66,8 @@ func (b *Bucket) deleteOnly(key string, when Condition) error {
 		return err
 	} else if current == nil {
 		return b.syncParent(key) // this may repeat a request whose server has died before its sync
+	} else if s, err := b.Settings(); err != nil || s.Versioning != "" { // the object may be from after that change
+		return cmp.Or(err, gofs.ErrChanged)
 	}
 	return b.unlink(current)
 }
@@ -124,17 +126,17 @@ func (b *Bucket) hide(key string, s *Settings, when Condition) (Deletion, error)
 func (b *Bucket) deleteVersion(key, version string, when Condition) (Deletion, error) {
 	dir, _ := split(key)
 	done := Deletion{Version: version}
-	current, _, err := look(b.tree, key, key)
+	current, _, err := b.look(key)
 	if err != nil {
 		return done, err
 	} else if err := b.mayChange(dir); err != nil {
 		return done, err
 	}
-	places, err := b.earlier(key, current)
+	places, err := b.around(key, version, current)
 	if err != nil {
 		return done, err
 	} else if current != nil && current.Version == version {
-		if err := when.check(current); err != nil {
+		if err := cmp.Or(when.check(current), b.mayDestroy(dir, current.info)); err != nil {
 			return done, err
 		}
 		return done, b.deleteCurrent(current, places)
@@ -142,17 +144,19 @@ func (b *Bucket) deleteVersion(key, version string, when Condition) (Deletion, e
 	i := slices.IndexFunc(places, func(p place) bool { return p.version() == version })
 	if i < 0 {
 		return done, nil
-	}
-	if done.Marker = places[i].marker; !places[i].isImplied() {
-		if err := b.dropEntry(key, places[i]); err != nil {
+	} else if done.Marker = places[i].marker; done.Marker {
+		return done, b.deleteMarker(key, places, i, current == nil)
+	} else if info, err := b.entry(key, places[i]); err != nil && !isGone(err) {
+		return done, err
+	} else if err == nil {
+		if err := b.mayDestroy(dir, info); err != nil {
+			return done, err
+		} else if err := b.dropEntry(key, places[i]); err != nil {
 			return done, err
 		}
 	}
-	if current == nil && done.Marker && !slices.ContainsFunc(places[:i], isData) {
-		return done, b.restoreUnlessDeleted(key)
-	}
 	// Another request may have restored it meanwhile.
-	if now, _, err := look(b.tree, key, key); err != nil {
+	if now, _, err := b.look(key); err != nil {
 		return done, err
 	} else if now != nil && now.Version == version {
 		return done, gofs.ErrChanged
@@ -160,7 +164,34 @@ func (b *Bucket) deleteVersion(key, version string, when Condition) (Deletion, e
 	return done, nil
 }
 
-func isData(p place) bool { return !p.marker }
+// mayDestroy follows mayChange for a version that is to go for good. If its directory is sticky, or has gone and so
+// says nothing, only the file's owner may do that.
+func (b *Bucket) mayDestroy(dir string, file fs.FileInfo) error {
+	if b.user.UID == 0 || b.user.UID == statOf(file).Uid {
+		return nil
+	}
+	info, err := b.root.Lstat("/" + dir)
+	if isNoObject(err) || err == nil && info.Mode()&fs.ModeSticky != 0 && statOf(info).Uid != b.user.UID {
+		return fs.ErrPermission
+	}
+	return err
+}
+
+// deleteMarker removes the one at index i of a key's earlier versions. What it has hidden comes back first, so that a
+// request which is repeated after a crash finds the marker again.
+func (b *Bucket) deleteMarker(key string, places []place, i int, isDeleted bool) error {
+	if isDeleted && i == 0 && len(places) > 1 && !places[1].marker {
+		if err := b.restore(key, places[1], nil); err != nil || places[0].isImplied() {
+			return err
+		}
+	}
+	if err := b.dropEntry(key, places[i]); err != nil {
+		return err
+	} else if isDeleted && !slices.ContainsFunc(places[:i], func(p place) bool { return !p.marker }) {
+		return b.restoreUnlessDeleted(key) // another request may have removed the other markers meanwhile
+	}
+	return nil
+}
 
 // deleteCurrent removes a current object for good. earlier are the key's other versions.
 func (b *Bucket) deleteCurrent(current *Object, earlier []place) error {
@@ -174,65 +205,4 @@ func (b *Bucket) deleteCurrent(current *Object, earlier []place) error {
 		return err
 	}
 	return b.dropEntry(current.Key, current.place) // an upload may have kept it meanwhile
-}
-
-// restore gives a version from the history the key's name, in place of the file replaced or of none. It stays in the
-// history, since an upload that is about to replace it may have found it there.
-func (b *Bucket) restore(key string, p place, replaced fs.FileInfo) error {
-	d, err := b.linkEntry(key, p)
-	if errors.Is(err, syscall.EROFS) {
-		d, err = b.unseal(key, p)
-	}
-	if err != nil {
-		return err
-	}
-	defer d.discard()
-	_, name := split(key)
-	if err := d.dir.As(b.user.UID, b.user.GID).RenameOver(d.name, name, replaced); err != nil {
-		return explainName(err)
-	}
-	d.name = ""
-	if err := d.dir.sync(); err != nil {
-		return err
-	}
-	if _, err := b.root.Lstat(versionsDir + historyOf(key) + p.name()); !isGone(err) {
-		return err
-	}
-	_, err = b.Delete(key, p.version(), nil) // another request has deleted that version meanwhile
-	return err
-}
-
-// linkEntry returns a draft that is a link to an entry of a key's history. It is not open.
-func (b *Bucket) linkEntry(key string, p place) (*draft, error) {
-	entry := versionsDir + historyOf(key) + p.name()
-	dir, name := split(key)
-	d := &draft{Bucket: b, key: key, name: draftName(name, rand.Text())}
-	var err error
-	d.dir, err = b.createIn(b.root, dir, b.makeImplied, func(in *directory) error {
-		info, err := b.root.Lstat(entry)
-		if isGone(err) {
-			return gofs.ErrChanged
-		} else if err != nil {
-			return err
-		}
-		return in.LinkSame(info, d.name)
-	})
-	return d, err
-}
-
-// restoreUnlessDeleted makes the newest entry of a key's history current, unless it is a marker or the key has a file.
-func (b *Bucket) restoreUnlessDeleted(key string) error {
-	for range mostTries {
-		_, file, err := look(b.tree, key, key)
-		if err != nil || file != nil {
-			return err
-		}
-		places, err := b.entries(key)
-		if err != nil || len(places) == 0 || places[0].marker {
-			return err
-		} else if err := b.restore(key, places[0], nil); !errors.Is(err, gofs.ErrChanged) {
-			return err
-		}
-	}
-	return errContended()
 }

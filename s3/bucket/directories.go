@@ -1,12 +1,14 @@
 package bucket
 
 import (
+	"cmp"
+	"crypto/rand"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/versity/versitygw/s3err"
 
@@ -52,9 +54,16 @@ func (d *directory) sync() error {
 	err := d.handle.Sync()
 	if isGone(err) && d.path != "" { // it has been pruned, which is durable only with its parent
 		return d.bucket.syncParent(d.path)
+	} else if err != nil {
+		return err
 	}
-	for dir := d.path; err == nil && dir != ""; dir, _ = split(dir) {
-		err = d.bucket.syncName(dir)
+	return d.bucket.syncPath(d.path)
+}
+
+// syncPath is syncName for a directory and those above it.
+func (b *Bucket) syncPath(dir string) (err error) {
+	for ; err == nil && dir != ""; dir, _ = split(dir) {
+		err = b.syncName(dir)
 	}
 	return err
 }
@@ -130,6 +139,29 @@ func (b *Bucket) makeImplied(dir string) error {
 	return b.root.SetXattr(dir, impliedXattr, []byte("1"))
 }
 
+// makeOwned makes a directory for a user. It gets its name only after the chown, so that no crash leaves it root's.
+func (b *Bucket) makeOwned(dir string, perm fs.FileMode, owner User) error {
+	above, name := split(dir)
+	draft := above + draftName(name, rand.Text())
+	if err := b.root.Mkdir(draft, perm); err != nil {
+		return err
+	}
+	defer b.root.Remove(draft)
+	f, err := b.root.Open(draft)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := f.ScanDir(1); err != io.EOF { // the parent's owner has put something of root's in its place
+		return cmp.Or(err, fs.ErrPermission)
+	} else if err := f.Chown(int(owner.UID), int(owner.GID)); err != nil {
+		return err
+	} else if err := b.root.RenameOver(draft, above+name, nil); !errors.Is(err, gofs.ErrChanged) {
+		return err
+	}
+	return fs.ErrExist
+}
+
 // explainPath turns the error of a path at which no object can be created into S3's.
 func explainPath(err error) error {
 	switch {
@@ -160,63 +192,5 @@ func (b *Bucket) mayChange(dir string) error {
 	if above, _ := split(dir); isNoObject(err) && dir != "" {
 		return b.mayChange(above)
 	}
-	return err
-}
-
-// putDirectory makes a directory an object.
-func (b *Bucket) putDirectory(key string, meta Meta, when Condition) (*Object, error) {
-	old, info, err := look(b.tree, key, key)
-	if err != nil {
-		return nil, err
-	} else if err := when.check(old); err != nil {
-		return nil, err
-	} else if info != nil && !info.IsDir() {
-		return nil, s3err.GetAPIError(s3err.ErrObjectParentIsFile)
-	}
-	r := record{Mtime: time.Now(), Meta: meta}
-	d, err := b.createIn(b.tree, key, b.makeImplied, func(d *directory) error {
-		if err := b.mayChange(key); err != nil {
-			return err
-		}
-		return b.store(d.handle, r)
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer d.close()
-	return &Object{Key: key, Modified: time.Now(), Digest: Digest{ETag: emptyETag}, Version: nullVersion}, d.sync()
-}
-
-// deleteDirectory removes a directory if it is empty, and otherwise makes it cease to be an object.
-func (b *Bucket) deleteDirectory(key string, when Condition) error {
-	old, info, err := look(b.tree, key, key)
-	if err != nil {
-		return err
-	} else if err := when.check(old); err != nil || info == nil || !info.IsDir() {
-		return err
-	}
-	above, _ := split(key)
-	if err := b.mayChange(above); err != nil {
-		return err
-	}
-	if err = unlessGone(b.tree.Remove(key)); err == nil {
-		err = b.syncParent(key)
-		b.prune(above)
-		return err
-	} else if !errors.Is(err, syscall.ENOTEMPTY) {
-		return err
-	} else if old == nil {
-		return nil
-	}
-	d, err := b.openDirectory(b.tree, key)
-	if err != nil {
-		return unlessGone(err)
-	}
-	defer d.close()
-	if err := d.RemoveXattr(".", recordXattr); err != nil && !errors.Is(err, syscall.ENODATA) {
-		return unlessGone(err)
-	}
-	err = d.sync()
-	b.prune(key) // its last object may have been deleted meanwhile
 	return err
 }

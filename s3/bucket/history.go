@@ -28,8 +28,9 @@ import (
 //
 // The trash is not used for this. It is ordered by who has deleted what, and gives files up when space is short.
 
-// versionsDir mirrors the bucket's directories, with their owners and modes. The history of a/b is a/.gofs-s3/b/ in it.
-const versionsDir = stateDir + "versions/"
+// versionsDir, in the state, mirrors the bucket's directories, with their owners and modes. The history of a/b is
+// a/.gofs-s3/b/ in it.
+const versionsDir, historiesDir = "versions/", stateName + "/"
 
 const nullVersion = "null"
 
@@ -94,12 +95,16 @@ func parsePlace(name string) (p place, ok bool) {
 // historyOf returns the directory of a key's history, below versionsDir.
 func historyOf(key string) string {
 	dir, name := split(key)
-	return dir + stateDir + name + "/"
+	return dir + historiesDir + name + "/"
 }
 
 // versions returns versionsDir for the user.
 func (b *Bucket) versions() (*gofs.Volume, error) {
-	v, err := b.root.Sub(versionsDir)
+	st, err := b.state()
+	if err != nil {
+		return nil, err
+	}
+	v, err := st.root.Sub(versionsDir)
 	return v.As(b.user.UID, b.user.GID), err
 }
 
@@ -128,6 +133,16 @@ func (b *Bucket) earlier(key string, current *Object) ([]place, error) {
 	return places, err
 }
 
+// around is earlier, but returns only the version itself if that is an object. This spares reading a long history.
+func (b *Bucket) around(key, version string, current *Object) ([]place, error) {
+	if p := (place{position: version}); isPosition(version) && (current == nil || current.place != p) {
+		if _, err := b.entry(key, p); !isGone(err) {
+			return []place{p}, err
+		}
+	}
+	return b.earlier(key, current)
+}
+
 // lastPosition returns the position that a new version of a key has to follow, or "".
 func (b *Bucket) lastPosition(key string, current *Object) (string, error) {
 	if current != nil && current.recorded && !current.place.null {
@@ -146,7 +161,7 @@ func (b *Bucket) lastPosition(key string, current *Object) (string, error) {
 
 // getEarlier is Get for a version that is not under the key's name.
 func (b *Bucket) getEarlier(key, version string, current *Object) (*OpenObject, error) {
-	places, err := b.earlier(key, current)
+	places, err := b.around(key, version, current)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +215,12 @@ func (b *Bucket) addMarker(key string, p place) error {
 }
 
 func (b *Bucket) addEntry(key string, create func(*directory) error) error {
-	d, err := b.createIn(b.root, versionsDir+historyOf(key), b.makeMirror, create)
+	st, err := b.stateForChange()
+	if err != nil {
+		return err
+	}
+	d, err := st.createIn(st.root, versionsDir+historyOf(key), func(dir string) error { return b.makeMirror(st, dir) },
+		create)
 	if err != nil {
 		return err
 	}
@@ -209,25 +229,39 @@ func (b *Bucket) addEntry(key string, create func(*directory) error) error {
 }
 
 // makeMirror makes a directory on the way to a history. It is as closed as its original, which may be deleted first.
-func (b *Bucket) makeMirror(dir string) error {
-	original, ok := strings.CutPrefix(dir, versionsDir)
-	if !ok || original == "" || strings.Contains("/"+original, "/"+stateDir) {
-		return b.makeState(dir)
+func (b *Bucket) makeMirror(st *Bucket, dir string) error {
+	original := strings.TrimPrefix(dir, versionsDir)
+	if original == "" || strings.Contains("/"+original, "/"+historiesDir) {
+		return st.makePlain(dir)
 	}
 	info, err := b.root.Lstat(original)
 	if isNoObject(err) {
-		return b.makeState(dir)
+		return st.makePlain(dir)
 	} else if err != nil {
 		return err
-	} else if err := b.root.Mkdir(dir, info.Mode().Perm()); err != nil {
-		return err
 	}
-	return b.root.Chown(dir, int(statOf(info).Uid), int(statOf(info).Gid))
+	return st.makeOwned(dir, info.Mode().Perm(), User{statOf(info).Uid, statOf(info).Gid})
+}
+
+// entryPath returns that of an entry in the state.
+func entryPath(key string, p place) string { return versionsDir + historyOf(key) + p.name() }
+
+// entry describes the file of an entry.
+func (b *Bucket) entry(key string, p place) (fs.FileInfo, error) {
+	st, err := b.state()
+	if err != nil {
+		return nil, err
+	}
+	return st.root.Lstat(entryPath(key, p))
 }
 
 // dropEntry durably removes an entry from a key's history, if it is there, and the directories that this empties.
 func (b *Bucket) dropEntry(key string, p place) error {
-	d, err := b.openDirectory(b.root, versionsDir+historyOf(key))
+	st, err := b.state()
+	if err != nil {
+		return unlessGone(err)
+	}
+	d, err := st.openDirectory(st.root, versionsDir+historyOf(key))
 	if err != nil {
 		return unlessGone(err)
 	}
@@ -240,7 +274,7 @@ func (b *Bucket) dropEntry(key string, p place) error {
 		return err
 	}
 	for dir := d.path; dir != versionsDir; dir, _ = split(dir) {
-		if err := b.root.Remove(dir); errors.Is(err, syscall.ENOTEMPTY) {
+		if err := st.root.Remove(dir); errors.Is(err, syscall.ENOTEMPTY) {
 			break
 		}
 	}

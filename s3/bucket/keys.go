@@ -15,7 +15,7 @@ import (
 // The most bytes in a key, as in S3, and in each of its names, as in Linux.
 const maxKey, maxName = 1024, 255
 
-// stateName is the directory at a bucket's top that has all but its current objects.
+// stateName is the directory of a bucket's state, at its top.
 const stateName = ".gofs-s3"
 
 // isReserved reports whether a name is of the server's own, at whatever depth.

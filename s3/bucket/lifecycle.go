@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"encoding/xml"
+	"io/fs"
 	"net/http"
 	"slices"
 	"strings"
@@ -178,8 +179,10 @@ func (r *rule) aborts(u *Upload, now time.Time) bool {
 
 // arrived is when the object came into the bucket, or later. A file that was copied to a mount may have any mtime.
 func (o *Object) arrived() time.Time {
-	if o.recorded || o.Marker || isDirKey(o.Key) {
+	if !o.Opaque {
 		return o.Modified
 	}
-	return time.Unix(statOf(o.info).Ctim.Unix())
+	return changed(o.info)
 }
+
+func changed(info fs.FileInfo) time.Time { return time.Unix(statOf(info).Ctim.Unix()) }

@@ -62,7 +62,7 @@ func (b *Bucket) List(q Query) (*Page, error) {
 		return nil, err
 	}
 	w.page.Remembered = w.remembers
-	return &w.page, nil
+	return &w.page, w.describeEarlier()
 }
 
 // A walk makes one page. It visits the tree in the order of the keys, and collects candidates until they might fill the
@@ -156,7 +156,8 @@ func (w *walk) commonPrefix(key string) string {
 
 func (w *walk) offer(c candidate) error {
 	w.candidates = append(w.candidates, c)
-	if len(w.page.Objects)+len(w.page.Prefixes)+len(w.candidates) <= w.Limit {
+	if len(w.page.Objects)+len(w.page.Prefixes)+len(w.candidates) <= w.Limit &&
+		(w.history == nil || len(w.candidates) < lookupsAtOnce) { // the history of one may fill the page
 		return nil
 	}
 	return w.resolve()
@@ -203,9 +204,9 @@ func (w *walk) resolve() error {
 	return nil
 }
 
-// objectsAt returns what the page has of a key, or a little more than fits.
+// objectsAt returns what the page has of a key, or a little more than fits. Earlier versions have only their places.
 func (w *walk) objectsAt(key string) (objects []*Object, err error) {
-	current, _, err := look(w.tree, key, key)
+	current, _, err := w.look(key)
 	if current != nil {
 		current.Latest, objects = true, append(objects, current)
 		w.settings.presents(current)
@@ -224,16 +225,9 @@ func (w *walk) objectsAt(key string) (objects []*Object, err error) {
 	if key == w.After {
 		objects, places = resume(objects, places, w.AfterVersion)
 	}
-	for _, p := range places {
-		if len(objects) > w.Limit {
-			break
-		}
-		o, err := w.versionAt(w.history, key, p)
-		if err != nil {
-			return nil, err
-		} else if o != nil {
-			o.Latest, objects = p == latest, append(objects, o)
-		}
+	for _, p := range places[:min(len(places), w.Limit+1)] {
+		objects = append(objects, &Object{Key: key, Modified: p.time(), Version: p.version(), Latest: p == latest,
+			Marker: p.marker, place: p})
 	}
 	return objects, nil
 }
@@ -250,14 +244,22 @@ func resume(current []*Object, earlier []place, version string) ([]*Object, []pl
 		slices.DeleteFunc(earlier, func(p place) bool { return p.position >= version })
 }
 
-// versionAt describes an entry of a key's history, given versionsDir. It is nil if that has been deleted.
-func (b *Bucket) versionAt(history *gofs.Volume, key string, p place) (*Object, error) {
-	if p.marker {
-		return markerAt(key, p), nil
+// describeEarlier completes the page's objects from the histories, and leaves out those that have been deleted.
+func (w *walk) describeEarlier() error {
+	objects := w.page.Objects
+	var lookups errgroup.Group
+	lookups.SetLimit(lookupsAtOnce)
+	for i, o := range objects {
+		if o.info == nil && !o.Marker {
+			lookups.Go(func() (err error) {
+				if objects[i], _, err = lookIn(w.history, historyOf(o.Key)+o.place.name(), o.Key); objects[i] != nil {
+					objects[i].place, objects[i].Version = o.place, o.Version
+				}
+				return err
+			})
+		}
 	}
-	o, _, err := look(history, historyOf(key)+p.name(), key)
-	if o != nil {
-		o.place, o.Version = p, p.version()
-	}
-	return o, err
+	err := lookups.Wait()
+	w.page.Objects = slices.DeleteFunc(objects, func(o *Object) bool { return o == nil })
+	return err
 }

@@ -3,7 +3,9 @@ package bucket
 import (
 	"cmp"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/http"
 	"syscall"
@@ -35,12 +37,39 @@ func (l *Lock) until(now time.Time) time.Time {
 
 // SetLock turns object lock on for good, or changes its default. The bucket has to keep versions.
 func (b *Bucket) SetLock(l Lock) error {
-	return b.Configure(func(s *Settings) error {
+	err := b.Configure(func(s *Settings) error {
 		if s.Lock = &l; s.Versioning != types.BucketVersioningStatusEnabled {
 			return s3err.GetAPIError(s3err.ErrObjectLockConfigurationNotAllowed)
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	text, _ := json.Marshal(l) // it has only numbers
+	if err := b.root.SetXattr(".", lockedXattr, text); err != nil {
+		return err
+	}
+	return b.syncParent(stateName)
+}
+
+// lockedXattr, on the top of a bucket with object lock, is a copy of its Lock. Only root can change it. Otherwise the
+// owner could hide the locked versions by renaming the state, and so would an "rm -rf" that leaves nothing but them.
+const lockedXattr = "trusted.gofs.s3.locked"
+
+// settingsFromTop returns those of a bucket without a file of settings.
+func (b *Bucket) settingsFromTop() (*Settings, error) {
+	text, err := b.root.GetXattr(".", lockedXattr)
+	if errors.Is(err, syscall.ENODATA) {
+		return &Settings{}, nil
+	} else if err != nil {
+		return nil, err
+	} else if _, err := b.state(); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: it has object lock, but %s in its directory is gone. If that was renamed, give "+
+			"it its name back, and otherwise run setfattr -x %s on the directory", ErrDamaged, stateName, lockedXattr)
+	}
+	s := &Settings{Versioning: types.BucketVersioningStatusEnabled, Lock: &Lock{}}
+	return s, json.Unmarshal(text, s.Lock)
 }
 
 // SetVersioning enables or suspends it.
@@ -55,11 +84,17 @@ func (b *Bucket) SetVersioning(status types.BucketVersioningStatus) error {
 
 func errLocked() error { return s3err.GetAPIError(s3err.ErrObjectLocked) }
 
-func entryOf(o *Object) string { return versionsDir + historyOf(o.Key) + o.place.name() }
-
-// retention returns that of a version.
-func (b *Bucket) retention(o *Object) (gofs.Retention, error) {
-	r, err := b.root.Retention(entryOf(o))
+// retentionOf returns that of a version. A file under the key has none once it may differ from its sealed copy.
+func (b *Bucket) retentionOf(o *Object) (r gofs.Retention, err error) {
+	st, err := b.state()
+	if err != nil {
+		return r, err
+	}
+	sealed, _, err := lookIn(st.root, entryPath(o.Key, o.place), o.Key)
+	if sealed == nil || sealed.ETag != o.ETag {
+		return r, err
+	}
+	r, err = st.root.Retention(entryPath(o.Key, o.place))
 	return r, unlessGone(err)
 }
 
@@ -74,7 +109,7 @@ func (b *Bucket) Retain(key, version string, until time.Time) error {
 	if err := b.mayChange(dir); err != nil {
 		return err
 	} else if isDirKey(key) {
-		return refusal("InvalidRequest", "A key that ends in a slash is a directory, which cannot be locked.")
+		return errFolderLock()
 	} else if o.Retention.Until.After(roundUp(until)) {
 		return errLocked()
 	}
@@ -85,68 +120,72 @@ func roundUp(t time.Time) time.Time { return t.Add(time.Second - 1).Truncate(tim
 
 // retain makes a version's entry a sealed copy unless it is one, and makes its retention last until some time.
 func (b *Bucket) retain(o *OpenObject, until time.Time) error {
-	until = roundUp(until)
-	if o.Retention.Until.IsZero() {
-		if err := b.sealCopy(o); err != nil && !errors.Is(err, syscall.EROFS) { // which says that it is one
+	st, err := b.stateForChange()
+	if err != nil {
+		return err
+	} else if o.Retention.Until.IsZero() {
+		if err := b.sealCopy(st, o); err != nil && !errors.Is(err, syscall.EROFS) { // which says that it is one
 			return err
 		}
 	}
-	f, err := b.root.Open(entryOf(o.Object))
+	entry, until := entryPath(o.Key, o.place), roundUp(until)
+	f, err := st.root.Open(entry)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	r, err := b.retention(o.Object)
-	if err == nil && r.Until.Before(until) && until.After(time.Now()) {
+	if err := f.Lock(gofs.Lock{Flock: true}); err != nil { // or the shorter of two extensions could come last
+		return err
+	}
+	r, err := st.root.Retention(entry)
+	isShort := func() bool { return err == nil && r.Until.Before(until) && until.After(time.Now()) }
+	if isShort() {
 		if err = f.Chtimes(until, time.Time{}); err == nil {
-			r, err = b.retention(o.Object)
+			r, err = st.root.Retention(entry)
 		}
 	}
-	if err != nil {
-		return err
-	} else if r.Until.Before(until) && until.After(time.Now()) {
+	if isShort() {
 		return s3err.APIError{Code: "InvalidBucketState", HTTPStatusCode: http.StatusConflict, Description: "The " +
 			"object is stored, but not locked. Its volume needs the option features.worm-object-lock."}
+	} else if err != nil {
+		return err
 	}
 	return f.Sync()
 }
 
-// sealCopy makes a sealed copy of a version its entry. The copy is root's alone until it is out of the users' reach.
-func (b *Bucket) sealCopy(o *OpenObject) error {
-	d, err := b.copyAsRoot(o, gofs.LockedMark+rand.Text())
+// sealCopy makes a sealed copy of a version its entry. That is made in uploadsDir, where no user can reach it, and
+// where the sweep finds it after a crash.
+func (b *Bucket) sealCopy(st *Bucket, o *OpenObject) error {
+	r := o.record()
+	r.Sealed = true
+	d, err := st.copyAsRoot(o, r, uploadsDir, gofs.LockedMark+rand.Text(), st.makePlain)
 	if err != nil {
 		return err
 	}
 	defer d.discard()
 	if err := b.addEntry(o.Key, func(*directory) error {
-		return b.root.Rename(d.dir.path+d.name, entryOf(o.Object))
+		return st.root.Rename(uploadsDir+d.name, entryPath(o.Key, o.place))
 	}); err != nil {
 		return err
 	}
 	d.name = ""
-	b.prune(d.dir.path)
-	if err := giveTo(d.file, o.info); err != nil {
-		return err
-	}
 	return d.file.Chmod(o.info.Mode().Perm() &^ 0o222)
 }
 
-// copyAsRoot returns a durable draft with a name, which is the same version as o, and which only root can use.
-func (b *Bucket) copyAsRoot(o *OpenObject, name string) (_ *draft, err error) {
-	dir, _ := split(o.Key)
+// copyAsRoot returns a durable draft in dir with the record r, and with the bytes, owner and permissions of o. Its
+// owner may write it.
+func (b *Bucket) copyAsRoot(o *OpenObject, r record, dir, name string, mkdir func(string) error) (_ *draft, err error) {
 	d := &draft{Bucket: b, key: o.Key, name: name}
-	if d.dir, err = b.createIn(b.root, dir, b.makeImplied, func(in *directory) (err error) {
+	if d.dir, err = b.createIn(b.root, dir, mkdir, func(in *directory) (err error) {
 		d.file, err = in.CreateBeside(name, 0o600, o.File)
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	r := o.record()
-	if r.Digest, err = o.copyTo(d.file, 0, 0, o.Size, "", false); o.Opaque {
-		r.Digest = o.Digest
-	}
-	if err == nil {
-		err = cmp.Or(d.file.Chtimes(time.Time{}, o.Modified), d.finish(&r))
+	if _, err = o.copyTo(d.file, 0, 0, o.Size, "", false); err == nil {
+		err = cmp.Or(d.file.Chtimes(time.Time{}, o.Modified),
+			d.file.Chown(int(statOf(o.info).Uid), int(statOf(o.info).Gid)), d.file.Chmod(o.info.Mode().Perm()|0o200),
+			d.finish(&r))
 	}
 	if err != nil {
 		d.discard()
@@ -155,29 +194,18 @@ func (b *Bucket) copyAsRoot(o *OpenObject, name string) (_ *draft, err error) {
 	return d, nil
 }
 
-// giveTo gives a copy the owner and the permissions of its original, and lets the owner write.
-func giveTo(f *gofs.File, original fs.FileInfo) error {
-	if err := f.Chown(int(statOf(original).Uid), int(statOf(original).Gid)); err != nil {
-		return err
-	}
-	return f.Chmod(original.Mode().Perm() | 0o200)
-}
-
 // unseal returns a draft with an ordinary copy of a sealed entry.
 func (b *Bucket) unseal(key string, p place) (*draft, error) {
-	o, err := openObject(b.root, versionsDir+historyOf(key)+p.name(), key)
+	st, err := b.state()
+	if err != nil {
+		return nil, err
+	}
+	o, err := openObject(st.root, entryPath(key, p), key)
 	if o == nil {
 		return nil, cmp.Or(err, gofs.ErrChanged)
 	}
 	defer o.Close()
 	o.place, o.Version = p, p.version()
-	_, name := split(key)
-	d, err := b.copyAsRoot(o, draftName(name, rand.Text()))
-	if err != nil {
-		return nil, err
-	} else if err := cmp.Or(giveTo(d.file, o.info), d.file.Sync()); err != nil {
-		d.discard()
-		return nil, err
-	}
-	return d, nil
+	dir, name := split(key)
+	return b.copyAsRoot(o, o.record(), dir, draftName(name, rand.Text()), b.makeImplied)
 }

@@ -128,7 +128,7 @@ func (w *walk) names(dir string) ([]string, error) {
 	if err == nil && w.history != nil {
 		err = errors.Join(
 			unlessGone(scan(w.history, dir, func(e fs.DirEntry) { add(e.Name(), "/") })),
-			unlessGone(scan(w.history, dir+stateDir, func(e fs.DirEntry) { add(e.Name(), "") })))
+			unlessGone(scan(w.history, dir+historiesDir, func(e fs.DirEntry) { add(e.Name(), "") })))
 	}
 	if err != nil {
 		return nil, err

@@ -35,6 +35,7 @@ type Object struct {
 	info     fs.FileInfo
 	place    place // in the key's history
 	upload   string
+	sealed   bool
 	recorded bool // the file has the size and mtime of its record
 }
 
@@ -87,8 +88,12 @@ type record struct {
 
 	Digest
 	Meta
-	Version string `json:"version,omitempty"` // "" for "null"
-	Upload  string `json:"upload,omitempty"`  // the multipart upload that has made it
+	// Version is its position. The object is called "null" instead if Null is set, or if it has no position.
+	Version string `json:"version,omitempty"`
+	Null    bool   `json:"null,omitempty"`
+	// Sealed: it is the copy of a locked version, whose writer changes when the lock is extended.
+	Sealed bool   `json:"sealed,omitempty"`
+	Upload string `json:"upload,omitempty"` // the multipart upload that has made it
 }
 
 // emptyETag is the MD5 of no bytes.
@@ -123,11 +128,12 @@ func (o *Object) believe(r *record) {
 		return
 	}
 	o.Meta, o.upload, o.RetainUntil = r.Meta, r.Upload, time.Time{}
-	if o.place.null = !isPosition(r.Version); !o.place.null {
-		o.place.position = r.Version
+	if o.place.null = true; isPosition(r.Version) {
+		o.place = place{position: r.Version, null: r.Null}
 	}
+	o.sealed = r.Sealed && o.info.Mode()&0o222 == 0
 	// Another writer may have put the mtime back. That cannot be told from a chmod without reading the whole file.
-	if writer := gofs.LastWriter(o.info); writer == 0 || writer == r.Writer {
+	if writer := gofs.LastWriter(o.info); writer == 0 || writer == r.Writer || o.sealed {
 		o.Digest = r.Digest
 	}
 }
@@ -142,19 +148,16 @@ func opaqueETag(info fs.FileInfo) string {
 
 // record returns the one with which a file would be this object.
 func (o *Object) record() record {
-	r := record{Size: o.Size, Mtime: o.Modified, Digest: o.Digest, Meta: o.Meta, Upload: o.upload}
-	if o.Version != nullVersion {
-		r.Version = o.Version
-	}
-	return r
+	return record{Size: o.Size, Mtime: o.Modified, Digest: o.Digest, Meta: o.Meta, Upload: o.upload,
+		Version: o.place.position, Null: o.Version == nullVersion}
 }
 
-// store gives a file its record.
-func (b *Bucket) store(f *gofs.File, r record) error {
+// store gives a file its record, with that file's SetXattr.
+func (b *Bucket) store(set func(string, []byte) error, r record) error {
 	r.Mtime, r.Writer, r.RetainUntil = r.Mtime.UTC(), b.root.Writer(), time.Time{}
 	text, err := json.Marshal(r)
 	if err == nil {
-		err = f.SetXattr(recordXattr, text)
+		err = set(recordXattr, text)
 	}
 	// All xattrs of a file on ext4 share one block.
 	if errors.Is(err, syscall.E2BIG) || errors.Is(err, syscall.ENOSPC) && len(text) > 3000 {

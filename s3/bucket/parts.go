@@ -65,7 +65,7 @@ func (u *Upload) CopyPart(number int32, src *OpenObject, offset, length int64) (
 }
 
 func (u *Upload) addPart(number int32, size int64, write func(*gofs.File, int64) (Digest, error)) (*Part, error) {
-	dir, err := u.bucket.openDirectory(u.bucket.root, u.dir())
+	dir, err := u.state.openDirectory(u.state.root, u.dir())
 	if err != nil {
 		return nil, u.explain(err)
 	}
@@ -191,7 +191,7 @@ func readReceipt(dir *gofs.Volume, number int32) (*Part, error) {
 
 // Parts returns up to limit parts with numbers above after, in their order, and whether there are more.
 func (u *Upload) Parts(after int32, limit int) (parts []*Part, more bool, err error) {
-	dir, err := u.bucket.root.Sub(u.dir())
+	dir, err := u.state.root.Sub(u.dir())
 	if err != nil {
 		return nil, false, u.explain(err)
 	}

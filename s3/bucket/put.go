@@ -41,7 +41,7 @@ func (b *Bucket) Put(key string, body Body, meta Meta, when Condition) (*Object,
 		} else if _, err := body.copyTo(io.Discard); err != nil {
 			return nil, err
 		}
-		return b.putDirectory(key, meta, when)
+		return b.putFolder(key, meta, when)
 	}
 	if body.Size > pieceBytes { // spare the client an upload that is bound to fail
 		if _, _, err := b.toReplace(key, when); err != nil {
@@ -57,7 +57,11 @@ func (b *Bucket) Put(key string, body Body, meta Meta, when Condition) (*Object,
 	if err != nil {
 		return nil, err
 	}
-	return d.publish(record{Size: body.Size, Digest: digest, Meta: meta}, when)
+	size, err := d.file.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return nil, err
+	}
+	return d.publish(record{Size: size, Digest: digest, Meta: meta}, when)
 }
 
 // Copy stores a copy of src, which may be in another bucket. Within a volume the bricks do the copying, and share the
@@ -76,7 +80,8 @@ func (b *Bucket) Copy(key string, src *OpenObject, algorithm types.ChecksumAlgor
 		return nil, err
 	}
 	defer d.discard()
-	digest, err := src.copyTo(d.file, 0, 0, src.Size, algorithm, algorithm != src.Checksum.Algorithm && algorithm != "")
+	anew := src.Opaque || algorithm != "" && algorithm != src.Checksum.Algorithm
+	digest, err := src.copyTo(d.file, 0, 0, src.Size, algorithm, anew)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +91,7 @@ func (b *Bucket) Copy(key string, src *OpenObject, algorithm types.ChecksumAlgor
 // toReplace returns the current object of a key if it meets the condition, and the file that has the key's name. That
 // may be no object, but a symbolic link for example.
 func (b *Bucket) toReplace(key string, when Condition) (*Object, fs.FileInfo, error) {
-	current, info, err := look(b.tree, key, key)
+	current, info, err := b.look(key)
 	if err != nil {
 		return nil, nil, err
 	} else if info != nil && info.IsDir() {
@@ -147,20 +152,14 @@ func (d *draft) discard() {
 
 // publish makes the draft the key's current object, with a record whose Size, Digest and Meta are set.
 func (d *draft) publish(r record, when Condition) (*Object, error) {
-	s, err := d.settingsForChange()
-	if err != nil {
+	if _, err := d.stateForChange(); err != nil {
 		return nil, err
 	}
-	modified := time.Now()
-	if err := d.file.Chtimes(time.Time{}, modified); err != nil {
+	r.Mtime = time.Now()
+	if err := d.file.Chtimes(time.Time{}, r.Mtime); err != nil {
 		return nil, err
 	}
-	r.Mtime = modified
-	if s.Versioning == "" && when == nil {
-		err = d.replaceAny(&r)
-	} else {
-		err = d.replaceChecked(&r, s, when)
-	}
+	s, err := d.replace(&r, when)
 	if err != nil {
 		return nil, explainName(err)
 	}
@@ -168,7 +167,7 @@ func (d *draft) publish(r record, when Condition) (*Object, error) {
 	if err = d.dir.sync(); err == nil && s.Versioning == types.BucketVersioningStatusSuspended {
 		err = d.dropNull(d.key, place{})
 	}
-	o := &Object{Key: d.key, Size: r.Size, Modified: modified, Digest: r.Digest, Meta: r.Meta,
+	o := &Object{Key: d.key, Size: r.Size, Modified: r.Mtime, Digest: r.Digest, Meta: r.Meta,
 		Version: cmp.Or(r.Version, nullVersion), Latest: true}
 	if err != nil {
 		return nil, err
@@ -200,40 +199,29 @@ func explainName(err error) error {
 
 // finish makes the draft durable, with its record.
 func (d *draft) finish(r *record) error {
-	if err := d.store(d.file, *r); err != nil {
+	if err := d.store(d.file.SetXattr, *r); err != nil {
 		return err
 	}
 	return d.file.Sync()
 }
 
-// replaceAny gives the draft its name, whatever has that now.
-func (d *draft) replaceAny(r *record) error {
-	if err := d.finish(r); err != nil {
-		return err
-	}
-	_, name := split(d.key)
-	return d.dir.Rename(d.name, name)
-}
-
-// replaceChecked gives the draft its name in place of an object that meets the condition, and that has been kept if
-// the bucket has versions. It sets the record's Version.
-func (d *draft) replaceChecked(r *record, s *Settings, when Condition) error {
+// replace gives the draft its name in place of an object that meets the condition, and that has been kept if the bucket
+// has versions. It sets the record's Version, and returns the settings that have applied. Those are read after the
+// object, so that none which was uploaded with versioning on is replaced without.
+func (d *draft) replace(r *record, when Condition) (*Settings, error) {
 	_, name := split(d.key)
 	for try := range mostTries {
 		current, info, err := d.toReplace(d.key, when)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		finished := try > 0
-		if s.Versioning == types.BucketVersioningStatusEnabled {
-			last, err := d.lastPosition(d.key, current)
-			if err != nil {
-				return err
-			} else if r.Version == "" || r.Version <= last {
-				r.Version, finished = positionAfter(last), false
-			}
+		s, err := d.Settings()
+		if err != nil {
+			return nil, err
 		}
-		if !finished {
+		version, err := d.nextVersion(r.Version, current, s)
+		if err == nil && (try == 0 || version != r.Version) {
+			r.Version = version
 			err = d.finish(r)
 		}
 		if err == nil && s.keeps(current) {
@@ -243,8 +231,20 @@ func (d *draft) replaceChecked(r *record, s *Settings, when Condition) error {
 			err = d.dir.RenameOver(d.name, name, info)
 		}
 		if !errors.Is(err, gofs.ErrChanged) {
-			return err
+			return s, err
 		}
 	}
-	return errContended()
+	return nil, errContended()
+}
+
+// nextVersion returns the Version of the draft's record, which is the one that it has if that is late enough.
+func (d *draft) nextVersion(has string, current *Object, s *Settings) (string, error) {
+	if s.Versioning != types.BucketVersioningStatusEnabled {
+		return "", nil
+	}
+	last, err := d.lastPosition(d.key, current)
+	if has > last {
+		return has, err
+	}
+	return positionAfter(last), err
 }

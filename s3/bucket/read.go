@@ -33,7 +33,7 @@ func (b *Bucket) Get(key, version string) (*OpenObject, error) {
 	}
 	o, err := b.get(key, version, s)
 	if err == nil && s.Lock != nil && !isDirKey(key) {
-		if o.Retention, err = b.retention(o.Object); err != nil {
+		if o.Retention, err = b.retentionOf(o.Object); err != nil {
 			o.Close()
 			return nil, err
 		}
@@ -95,9 +95,25 @@ func openObject(v *gofs.Volume, name, key string) (*OpenObject, error) {
 	return nil, errContended()
 }
 
-// look describes the file with a name in v as a version of key. The object is nil if the file is none, and the info
+// look is lookIn for the current object of a key. That has its true version even if the user cannot read its record.
+func (b *Bucket) look(key string) (*Object, fs.FileInfo, error) {
+	const read = 4
+	o, info, err := lookIn(b.tree, key, key)
+	if o == nil || o.recorded || isDirKey(key) || !errors.Is(b.tree.Access(key, read), fs.ErrPermission) {
+		return o, info, err
+	}
+	whole, info, err := lookIn(b.root, key, key)
+	if whole == nil {
+		return nil, info, err
+	}
+	o = describe(key, info, nil)
+	o.place, o.Version = whole.place, whole.Version
+	return o, info, nil
+}
+
+// lookIn describes the file with a name in v as a version of key. The object is nil if the file is none, and the info
 // too if there is no file.
-func look(v *gofs.Volume, name, key string) (*Object, fs.FileInfo, error) {
+func lookIn(v *gofs.Volume, name, key string) (*Object, fs.FileInfo, error) {
 	info, stored, err := v.LstatXattr(strings.TrimSuffix(name, "/"), recordXattr)
 	if isNoObject(err) {
 		return nil, nil, nil
@@ -117,7 +133,7 @@ func (b *Bucket) SetTags(key, version string, tags map[string]string) error {
 	r := o.record()
 	if r.Tags = tags; !o.Retention.Until.IsZero() { // its sealed copy would keep the old ones
 		return errLocked()
-	} else if err := b.store(o.File, r); err != nil {
+	} else if err := b.store(o.File.SetXattr, r); err != nil {
 		return err
 	}
 	return o.File.Sync()

@@ -20,7 +20,7 @@ const (
 	day = 24 * time.Hour
 	// abandonedAfter is how long a multipart upload may get no part.
 	abandonedAfter = 7 * day
-	// sweptXattr, on stateDir, says when the last sweep began.
+	// sweptXattr, on the state's directory, says when the last sweep began.
 	sweptXattr = "user.gofs.s3.swept"
 )
 
@@ -34,18 +34,22 @@ type Swept struct{ Objects, Versions, Uploads, Drafts int }
 // has begun to within a day of now. b has to be root's. It goes on after an error for one object, and returns the
 // first.
 func (b *Bucket) SweepIfDue(now time.Time) (Swept, error) {
+	st, err := b.state()
+	if err != nil {
+		return Swept{}, unlessGone(err)
+	}
 	s, err := b.Settings()
-	if err != nil || !s.hasState {
+	if err != nil {
 		return Swept{}, err
 	}
-	text, err := b.root.GetXattr(stateDir, sweptXattr)
+	text, err := st.root.GetXattr(".", sweptXattr)
 	if err != nil && !errors.Is(err, syscall.ENODATA) {
 		return Swept{}, err
 	}
 	last, unknown := time.Parse(time.RFC3339, string(text))
 	if unknown == nil && now.Sub(last).Abs() < day {
 		return Swept{}, nil
-	} else if err := b.root.SetXattr(stateDir, sweptXattr, now.UTC().AppendFormat(nil, time.RFC3339)); err != nil {
+	} else if err := st.root.SetXattr(".", sweptXattr, now.UTC().AppendFormat(nil, time.RFC3339)); err != nil {
 		return Swept{}, err
 	} else if unknown != nil {
 		return Swept{}, nil
@@ -58,7 +62,7 @@ func (b *Bucket) SweepIfDue(now time.Time) (Swept, error) {
 	}
 	w.owner = b.as(s.LifecycleUser)
 	w.note(w.expireAll())
-	w.note(w.endUploads())
+	w.note(w.endUploads(st))
 	w.note(w.tidy(""))
 	return w.Swept, w.failure
 }
@@ -143,8 +147,8 @@ func (w *sweep) expire(versions []*Object) {
 
 // superseded returns when a version ceased to be the latest, or a later time.
 func superseded(o, next *Object) time.Time {
-	if next.place.isImplied() && !o.Marker { // losing its name on a mount has changed the ctime
-		return time.Unix(statOf(o.info).Ctim.Unix())
+	if !o.Marker && changed(o.info).After(next.arrived()) { // as by losing its name. A mount's file may be out of order
+		return changed(o.info)
 	}
 	return next.arrived()
 }
@@ -155,18 +159,18 @@ func (w *sweep) remove(key, version string, when Condition) bool {
 }
 
 // endUploads ends those that are abandoned or that a rule aborts, and removes the directories of ended ones.
-func (w *sweep) endUploads() error {
-	entries, err := w.root.ReadDir(uploadsDir)
+func (w *sweep) endUploads(st *Bucket) error {
+	entries, err := st.root.ReadDir(uploadsDir)
 	for _, e := range entries {
 		info, err := e.Info()
 		if !w.note(unlessGone(err)) || info == nil {
 			continue
 		}
-		idle := w.now.Sub(info.ModTime())
+		idle := w.now.Sub(changed(info))
 		switch u, err := w.readUpload(e.Name()); {
 		case !w.note(err):
 		case u == nil && idle > day:
-			w.note(w.root.RemoveAll(uploadsDir + e.Name()))
+			w.note(st.root.RemoveAll(uploadsDir + e.Name()))
 		case u == nil:
 		case idle > abandonedAfter, w.owner.mayUse(u) && w.anyRule(func(r *rule) bool { return r.aborts(u, w.now) }):
 			if w.note(u.Abort()) {
@@ -211,7 +215,7 @@ func (w *sweep) tidy(dir string) error {
 // isLeftOver reports whether a draft has not changed for a day, and belongs to no multipart upload.
 func (w *sweep) isLeftOver(dir, name string) bool {
 	info, err := w.root.Lstat(dir + name)
-	if !w.note(unlessGone(err)) || info == nil || w.now.Sub(time.Unix(statOf(info).Ctim.Unix())) < day {
+	if !w.note(unlessGone(err)) || info == nil || w.now.Sub(changed(info)) < day {
 		return false
 	}
 	u, err := w.readUpload(name[strings.LastIndex(name, gofs.UploadMark)+len(gofs.UploadMark):])

@@ -13,8 +13,9 @@ import (
 	"github.com/gofs/gofs/client/gofs"
 )
 
-// uploadsDir has a directory for each multipart upload, named after its ID. The trash keeps nothing from it.
-const uploadsDir = stateDir + gofs.UploadMark + "uploads/"
+// uploadsDir, in the state, has a directory for each multipart upload, named after its ID. The trash keeps nothing from
+// it.
+const uploadsDir = gofs.UploadMark + "uploads/"
 
 // uploadName is the file there that describes the Upload.
 const uploadName = "upload.json"
@@ -28,43 +29,38 @@ type Upload struct {
 	Meta     Meta      `json:"meta"`
 	Checksum Checksum  `json:"sum,omitzero"` // without a value
 
-	bucket *Bucket
+	bucket, state *Bucket
 }
 
 func (u *Upload) dir() string { return uploadsDir + u.ID + "/" }
 
-// Begin starts a multipart upload.
-func (b *Bucket) Begin(key string, meta Meta, checksum Checksum) (*Upload, error) {
+// Begin starts a multipart upload, and returns its ID.
+func (b *Bucket) Begin(key string, meta Meta, checksum Checksum) (string, error) {
 	if err := b.checkKey(key); err != nil {
-		return nil, err
+		return "", err
 	} else if isDirKey(key) {
-		return nil, s3err.GetAPIError(s3err.ErrDirectoryObjectContainsData)
+		return "", s3err.GetAPIError(s3err.ErrDirectoryObjectContainsData)
 	} else if _, _, err := b.toReplace(key, nil); err != nil {
-		return nil, err
-	} else if _, err := b.Settings(); err != nil {
-		return nil, err
+		return "", err
 	}
-	u := &Upload{positionAfter(""), key, time.Now(), b.user, meta, checksum, b}
+	u := &Upload{ID: positionAfter(""), Key: key, Begun: time.Now(), User: b.user, Meta: meta, Checksum: checksum}
 	d, err := b.newDraft(key, u.ID, nil)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	if err = d.dir.sync(); err == nil {
 		err = b.saveState(u.dir(), uploadName, u, nil)
 	}
 	if err != nil {
 		d.discard()
-		return nil, err
+		return "", err
 	}
 	d.close()
-	return u, nil
+	return u.ID, nil
 }
 
 // Upload returns an upload of a key. Only the user who has begun it may use it, and root.
 func (b *Bucket) Upload(key, id string) (*Upload, error) {
-	if _, err := b.Settings(); err != nil {
-		return nil, err
-	}
 	u, err := b.readUpload(id)
 	switch {
 	case err != nil:
@@ -81,11 +77,12 @@ func (b *Bucket) mayUse(u *Upload) bool { return b.user.UID == 0 || b.user.UID =
 
 // readUpload returns nil if there is no such upload.
 func (b *Bucket) readUpload(id string) (*Upload, error) {
-	u := &Upload{ID: id, bucket: b}
-	if !isPosition(id) {
-		return nil, nil
+	st, err := b.state()
+	if err != nil || !isPosition(id) {
+		return nil, unlessGone(err)
 	}
-	text, err := b.root.ReadFile(u.dir() + uploadName)
+	u := &Upload{ID: id, bucket: b, state: st}
+	text, err := st.root.ReadFile(u.dir() + uploadName)
 	if err != nil || json.Unmarshal(text, u) != nil || b.checkKey(u.Key) != nil {
 		return nil, unlessGone(err)
 	}
@@ -94,11 +91,12 @@ func (b *Bucket) readUpload(id string) (*Upload, error) {
 
 // Uploads returns those that the user may use, sorted by their keys and then by their IDs, which begin with the time.
 func (b *Bucket) Uploads() (all []*Upload, err error) {
-	if _, err := b.Settings(); err != nil {
-		return nil, err
+	st, err := b.state()
+	if err != nil {
+		return nil, unlessGone(err)
 	}
 	var ids []string
-	if err := scan(b.root, uploadsDir, func(e fs.DirEntry) { ids = append(ids, e.Name()) }); err != nil {
+	if err := scan(st.root, uploadsDir, func(e fs.DirEntry) { ids = append(ids, e.Name()) }); err != nil {
 		return nil, unlessGone(err)
 	}
 	for _, id := range ids {
@@ -127,7 +125,7 @@ func (u *Upload) Abort() error {
 
 // forget removes the upload's directory. A part that is still arriving may keep that, until the sweep.
 func (u *Upload) forget() error {
-	b := u.bucket
+	b := u.state
 	if err := b.root.Remove(u.dir() + uploadName); err != nil && !isGone(err) {
 		return err
 	}

@@ -123,3 +123,28 @@ func TestCORS(t *testing.T) {
 	must(r.a.DeleteBucketCors(r.Context(), &s3.DeleteBucketCorsInput{Bucket: one}))
 	r.equal(preflight(), "")
 }
+
+func TestVersionsOfOthersAreSafe(t *testing.T) {
+	r := newRig(t)
+	ann := r.client("ann", 0)
+	r.a.setVersioning("Enabled")
+	id := *must(r.a.putWith("roots/k", "precious", s3.PutObjectInput{})).VersionId
+	r.ok(r.files.Chown(".", 1000, 1000), errOf(r.a.delete("roots/k")))
+	r.fails("AccessDenied", errOf(ann.delete("roots/k", id))) // although its directory has gone
+	r.equal(r.a.get("roots/k", id), "precious")
+
+	id = *must(r.a.putWith("k", "unreadable", s3.PutObjectInput{})).VersionId
+	r.ok(r.files.Chmod("k", 0o600), ann.put("k", "new"))
+	r.equal([]any{r.a.get("k", id), ann.get("k", id)}, "[unreadable AccessDenied]")
+}
+
+func TestReadOnlyKeyMakesNoDirectory(t *testing.T) {
+	r := newRig(t)
+	ann := r.config.Keys[2]
+	r.config.Keys[1].Buckets, r.config.Keys = []string{"two"}, r.config.Keys[1:2]
+	r.apply()
+	r.fails("NoSuchBucket", errOf(r.client("reader", 0).ListObjects(r.Context(), &s3.ListObjectsInput{Bucket: two})))
+	r.config.Keys = append(r.config.Keys, ann)
+	r.apply()
+	must(r.client("ann", 0).PutObject(r.Context(), &s3.PutObjectInput{Bucket: two, Key: new("k")}))
+}

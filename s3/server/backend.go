@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
+	"github.com/valyala/fasthttp"
 	"github.com/versity/versitygw/auth"
 	"github.com/versity/versitygw/s3api/utils"
 	"github.com/versity/versitygw/s3err"
@@ -23,8 +25,9 @@ import (
 // backend is what s3api calls. The methods that it inherits answer NotImplemented.
 type backend struct {
 	base.BackendUnsupported
-	s     *Server
-	marks marks
+	s         *Server
+	marks     marks
+	downloads atomic.Int64 // that are being sent
 }
 
 // A need is what a request asks of its key.
@@ -40,13 +43,21 @@ const (
 const nobody = 65534
 
 // keyOf returns the key with which a request is signed, or nil. s3api has checked the signature by then.
-func (p *pool) keyOf(ctx context.Context) *mgmt.S3Key { return p.keys[signer(ctx)] }
-
-// signer returns the ID of that key, or "".
-func signer(ctx context.Context) string {
-	account, _ := ctx.Value(string(utils.ContextKeyAccount)).(auth.Account)
-	return account.Access
+func (p *pool) keyOf(ctx context.Context) *mgmt.S3Key {
+	if key := p.keys[signer(ctx).Access]; key != nil && key.Secret == signer(ctx).Secret {
+		return key
+	}
+	return nil
 }
+
+// signer returns that key as it was then. It is zero for a request without one.
+func signer(ctx context.Context) auth.Account {
+	account, _ := ctx.Value(string(utils.ContextKeyAccount)).(auth.Account)
+	return account
+}
+
+// wire returns the request that s3api has passed as a context.
+func wire(ctx context.Context) *fasthttp.RequestCtx { return ctx.(*fasthttp.RequestCtx) }
 
 // admit returns a bucket if the request may use it as it needs, and the request's key, if it acts by one.
 func (p *pool) admit(ctx context.Context, name string, n need) (*mgmt.S3Bucket, *mgmt.S3Key, error) {
@@ -70,12 +81,15 @@ func (b *backend) open(ctx context.Context, name string, n need) (*bucket.Bucket
 	def, key, err := p.admit(ctx, name, n)
 	if err != nil {
 		return nil, err
-	} else if key != nil {
-		return b.s.reach(def, bucket.User{UID: key.UID, GID: key.GID}, func() bucket.User { return p.owner(def.Name) })
 	}
-	found, err := b.s.reach(def, bucket.User{UID: nobody, GID: nobody}, nil)
+	user, owner := bucket.User{UID: nobody, GID: nobody}, (func() *bucket.User)(nil)
+	if key != nil {
+		user, owner = bucket.User{UID: key.UID, GID: key.GID}, func() *bucket.User { return p.owner(def.Name) }
+	}
+	found, err := b.s.reach(def, user, owner)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, s3err.GetAPIError(s3err.ErrNoSuchKey)
+		return nil, s3err.APIError{Code: "NoSuchBucket", HTTPStatusCode: http.StatusNotFound,
+			Description: "The bucket's directory does not exist yet. It is made for the first key that may write."}
 	}
 	return found, err
 }

@@ -63,10 +63,10 @@ func (b *backend) DeleteBucket(context.Context, string) error {
 }
 
 // GetBucketAcl is called for every request in a bucket, after its signature has been checked. So it keeps a key from
-// another bucket's GetBucketPolicy and GetBucketCors, which cannot tell who asks. A request without a key comes this
+// a private bucket's GetBucketPolicy and GetBucketCors, which cannot tell who asks. A request without a key comes this
 // far only if it is a preflight, or gets an object of a public bucket.
 func (b *backend) GetBucketAcl(ctx context.Context, q *s3.GetBucketAclInput) (_ []byte, err error) {
-	if signer(ctx) != "" {
+	if signer(ctx).Access != "" {
 		_, _, err = b.s.pool.Load().admit(ctx, *q.Bucket, toGet)
 	}
 	return []byte(`{"Owner":"` + ownerID + `","Grantees":[{"Permission":"FULL_CONTROL","Access":"` + ownerID +

@@ -64,7 +64,8 @@ func (c *counters) read(p *pool) (use map[string]mgmt.S3Counters, unreachable ma
 type tally struct{ s *Server }
 
 func (t tally) Send(ctx fiber.Ctx, err error, action string, count int64, status int) {
-	t.SendWithBucket(ctx, err, action, count, status, ctx.Params("bucket"))
+	bucket, _ := target(ctx)
+	t.SendWithBucket(ctx, err, action, count, status, bucket)
 }
 
 func (t tally) SendWithBucket(_ fiber.Ctx, err error, action string, _ int64, status int, bucket string) {

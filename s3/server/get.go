@@ -11,7 +11,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
-	"github.com/valyala/fasthttp"
 	"github.com/versity/versitygw/s3err"
 	"github.com/versity/versitygw/s3response"
 
@@ -21,8 +20,9 @@ import (
 	"github.com/gofs/gofs/s3/bucket"
 )
 
-// readBytes is how much of an object is read at a time.
-const readBytes = 512 << 10
+// An object is read in pieces of readBytes, or of crowdedReadBytes beyond manyDownloads at a time. A download is sent
+// after its request has ended, so mostRequests does not bound their memory.
+const readBytes, crowdedReadBytes, manyDownloads = 512 << 10, 32 << 10, 128
 
 // get opens a version of an object. With an error it may return a delete marker.
 func (b *backend) get(ctx context.Context, name, key, version string, n need) (*bucket.OpenObject, error) {
@@ -40,12 +40,24 @@ func (b *backend) GetObject(ctx context.Context, q *s3.GetObjectInput) (*s3.GetO
 		return r, err
 	}
 	length := *r.ContentLength
-	r.Body = struct {
-		*bufio.Reader
-		io.Closer
-	}{bufio.NewReaderSize(io.NewSectionReader(o.File, offset, length), int(min(length, readBytes))), o}
+	piece := min(length, readBytes)
+	if b.downloads.Add(1) > manyDownloads {
+		piece = min(piece, crowdedReadBytes)
+	}
+	r.Body = download{bufio.NewReaderSize(io.NewSectionReader(o.File, offset, length), int(piece)), o, b}
 	b.count(*q.Bucket, func(c *mgmt.S3Counters) { c.Read += uint64(length) })
 	return r, nil
+}
+
+type download struct {
+	*bufio.Reader
+	object *bucket.OpenObject
+	of     *backend
+}
+
+func (d download) Close() error {
+	d.of.downloads.Add(-1)
+	return d.object.Close()
 }
 
 // prepareGet returns the open object, all of the reply but its body, and the offset of that. Some errors come with the
@@ -84,7 +96,7 @@ func (b *backend) prepareGet(ctx context.Context, q *s3.GetObjectInput) (
 // rangeOf returns the header Range, or "" if an If-Range names another object than the reply describes. A browser that
 // resumes a download would otherwise join the halves of two.
 func rangeOf(ctx context.Context, asked string, r *s3.GetObjectOutput) string {
-	only := string(ctx.(*fasthttp.RequestCtx).Request.Header.Peek("If-Range"))
+	only := string(wire(ctx).Request.Header.Peek("If-Range"))
 	if only != "" && only != *r.ETag && only != r.LastModified.UTC().Format(http.TimeFormat) {
 		return ""
 	}

@@ -56,7 +56,7 @@ func modeOf(r gofs.Retention) string {
 func (b *backend) GetObjectLockConfiguration(ctx context.Context, name string) ([]byte, error) {
 	none := s3err.GetBucketErr(s3err.ErrObjectLockConfigurationNotFound, name)
 	def := b.s.pool.Load().buckets[name]
-	if def == nil || def.LockMode == "" || signer(ctx) == "" {
+	if def == nil || def.LockMode == "" || signer(ctx).Access == "" {
 		return nil, none
 	}
 	s, err := b.settings(ctx, name)

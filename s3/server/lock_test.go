@@ -60,10 +60,19 @@ func TestLockedVersionOutlastsEverybody(t *testing.T) {
 	mtime := must(r.files.Stat("d/k")).ModTime()
 	f := must(r.files.OpenFile("d/k", os.O_WRONLY, 0))
 	r.ok(errOf(f.WriteString("ruin")), f.Close(), r.files.Chtimes("d/k", time.Time{}, mtime))
-	if err := r.files.RemoveAll(".gofs-s3/versions"); !errors.Is(err, syscall.EROFS) {
+	if err := r.files.RemoveAll(".gofs-s3"); !errors.Is(err, syscall.EROFS) {
 		t.Errorf("root removes the history: %v", err)
 	}
-	r.equal(r.a.get("d/k", id), "precious")
+	r.equal([]any{r.a.get("d/k", id), r.a.head("d/k").ObjectLockMode}, "[precious ]")
+	r.ok(errOf(r.b.PutObjectRetention(r.Context(),
+		&s3.PutObjectRetentionInput{Bucket: one, Key: new("d/k"), VersionId: &id,
+			Retention: &types.ObjectLockRetention{Mode: "COMPLIANCE",
+				RetainUntilDate: new(time.Now().AddDate(0, 0, 3))}})))
+	_, extended, err := r.a.getWith("d/k", s3.GetObjectInput{VersionId: &id})
+	r.equal([]any{*extended.ETag, err}, []any{etagOf("precious"), nil})
+	r.ok(r.files.Rename(".gofs-s3", "hidden"))
+	r.fails("InternalError", errOf(r.a.delete("d/k")))
+	r.ok(r.files.Rename("hidden", ".gofs-s3"))
 
 	u := r.a.begin("d/k", s3.CreateMultipartUploadInput{ChecksumAlgorithm: "CRC32"})
 	r.ok(r.a.putPart(u, 1, "later"), r.a.complete(u, 1))
@@ -102,4 +111,13 @@ func TestLockEndsInTime(t *testing.T) {
 		}
 	}
 	r.equal([]any{r.b.story(), r.tree()}, "[[] []]")
+}
+
+func TestLockedNullVersionIsOne(t *testing.T) {
+	r := newLockRig(t, "relax", 0)
+	r.ok(r.files.RemoveAll(".gofs-s3"), r.files.RemoveXattr(".", "trusted.gofs.s3.locked"), r.a.put("k", "old"))
+	r.a.setVersioning("Enabled")
+	r.ok(r.a.setLock("", 0), r.a.retain("k", "GOVERNANCE", time.Now().Add(time.Hour)))
+	must(r.a.delete("k", *must(r.b.putWith("k", "new", s3.PutObjectInput{})).VersionId))
+	r.equal([]any{r.b.get("k"), r.b.versions(1)}, "[old [{k null false true}]]")
 }

@@ -34,29 +34,29 @@ func (b *backend) CreateMultipartUpload(ctx context.Context, q s3response.Create
 	tags, errTags := base.ParseObjectTags(text(q.Tagging))
 	until, errLock := b.retainUntil(*q.Bucket, q.ObjectLockMode, q.ObjectLockRetainUntilDate,
 		q.ObjectLockLegalHoldStatus)
-	if err := cmp.Or(errTags, errLock); err != nil {
-		return r, err
-	}
 	meta := bucket.Meta{ContentType: text(q.ContentType), ContentEncoding: text(q.ContentEncoding),
 		ContentDisposition: text(q.ContentDisposition), ContentLanguage: text(q.ContentLanguage),
 		CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: tags,
 		RetainUntil: until}
-	u, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*bucket.Upload, error) {
+	if err := cmp.Or(errTags, errLock, addQuery(ctx, &meta)); err != nil {
+		return r, err
+	}
+	id, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (string, error) {
 		return found.Begin(own(*q.Key), meta, bucket.Checksum{Algorithm: q.ChecksumAlgorithm, Type: q.ChecksumType})
 	})
 	if err != nil {
 		return r, err
 	}
-	return s3response.InitiateMultipartUploadResult{Bucket: *q.Bucket, Key: *q.Key, UploadId: u.ID}, nil
+	return s3response.InitiateMultipartUploadResult{Bucket: *q.Bucket, Key: *q.Key, UploadId: id}, nil
 }
 
 func (b *backend) UploadPart(ctx context.Context, q *s3.UploadPartInput) (*s3.UploadPartOutput, error) {
-	body := bodyOf(q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(q))
+	body := b.bodyOf(ctx, *q.Bucket, q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(q))
 	p, err := inUpload(ctx, b, q.Bucket, q.Key, q.UploadId, toWrite, func(u *bucket.Upload) (*bucket.Part, error) {
 		return u.PutPart(*q.PartNumber, body)
 	})
 	if err != nil {
-		drain(body)
+		drain(ctx, body)
 		return nil, err
 	}
 	b.count(*q.Bucket, func(c *mgmt.S3Counters) { c.Written += uint64(p.Size) })

@@ -130,6 +130,7 @@ func TestDirectoriesGoWithTheirObjects(t *testing.T) {
 		Objects: []types.ObjectIdentifier{{Key: new("mounted/a/k")}, {Key: new("x/y/k")}, {Key: new("x/folder/k")},
 			{Key: new("never")}}}}))
 	r.equal([]any{len(deleted.Deleted), r.tree()}, "[4 [mounted x x/folder]]")
+	r.fails("PreconditionFailed", errOf(r.a.putWith("x/folder/", "", s3.PutObjectInput{IfNoneMatch: new("*")})))
 	r.ok(r.a.put("x/folder/k", ""), errOf(r.a.delete("x/folder/")))
 	r.equal(r.b.list("", "", 9), "[x/folder/k]")
 	r.ok(errOf(r.a.delete("x/folder/k")), errOf(r.a.delete("mounted/")))

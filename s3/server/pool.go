@@ -14,7 +14,6 @@ import (
 
 // A pool is one mgmt.S3Config, made ready for requests. It is never modified.
 type pool struct {
-	revision     uint64
 	buckets      map[string]*mgmt.S3Bucket // by name
 	keys         map[string]*mgmt.S3Key    // by ID
 	certificates []tls.Certificate
@@ -22,7 +21,7 @@ type pool struct {
 
 // newPool leaves out the certificates that it cannot use, and returns their errors too.
 func newPool(cfg *mgmt.S3Config) (p *pool, failed error) {
-	p = &pool{revision: cfg.Revision, buckets: map[string]*mgmt.S3Bucket{}, keys: map[string]*mgmt.S3Key{}}
+	p = &pool{buckets: map[string]*mgmt.S3Bucket{}, keys: map[string]*mgmt.S3Key{}}
 	for _, b := range cfg.Buckets {
 		p.buckets[b.Name] = &b
 	}
@@ -48,15 +47,21 @@ func (p *pool) hasVolume(name string) bool {
 	return false
 }
 
-// owner returns who gets a bucket's directory if that has to be made: the user of its oldest key that may write.
-func (p *pool) owner(name string) bucket.User {
+func (p *pool) isPublic(name string) bool { return p.buckets[name] != nil && p.buckets[name].Public }
+
+// owner returns who gets a bucket's directory if that has to be made: the user of its oldest key that may write. It is
+// nil if there is none yet.
+func (p *pool) owner(name string) *bucket.User {
 	oldest := &mgmt.S3Key{}
 	for _, k := range p.keys {
 		if !k.ReadOnly && slices.Contains(k.Buckets, name) && (oldest.ID == "" || k.Created.Before(oldest.Created)) {
 			oldest = k
 		}
 	}
-	return bucket.User{UID: oldest.UID, GID: oldest.GID}
+	if oldest.ID == "" {
+		return nil
+	}
+	return &bucket.User{UID: oldest.UID, GID: oldest.GID}
 }
 
 // certificate chooses what a client is shown, as mgmt.S3Config describes.

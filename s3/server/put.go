@@ -18,26 +18,20 @@ func (b *backend) PutObject(ctx context.Context, q s3response.PutObjectInput) (r
 	when, errWhen := putCondition(q.IfMatch, q.IfNoneMatch)
 	until, errLock := b.retainUntil(*q.Bucket, q.ObjectLockMode, q.ObjectLockRetainUntilDate,
 		q.ObjectLockLegalHoldStatus)
-	if err := cmp.Or(errTags, errWhen, errLock); err != nil {
-		return r, err
-	}
-	// These may come from the fields of a form, which refuseUnsupported does not see.
-	if why := cmp.Or(unsupported("storage-class", string(q.StorageClass), false),
-		unsupported("website-redirect-location", text(q.WebsiteRedirectLocation), false)); why != "" {
-		return r, notImplemented(why)
-	} else if base.HasSSEC(q.SSECustomerAlgorithm, q.SSECustomerKey, q.SSECustomerKeyMD5) {
-		return r, notImplemented(noEncryption)
-	}
 	meta := bucket.Meta{ContentType: text(q.ContentType), ContentEncoding: text(q.ContentEncoding),
 		ContentDisposition: text(q.ContentDisposition), ContentLanguage: text(q.ContentLanguage),
 		CacheControl: text(q.CacheControl), Expires: text(q.Expires), User: q.Metadata, Tags: tags,
 		RetainUntil: until}
-	body := bodyOf(q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(&q))
+	err := cmp.Or(errTags, errWhen, errLock, addQuery(ctx, &meta), b.s.refuseUnsupportedFields(ctx, *q.Bucket))
+	if err != nil {
+		return r, err
+	}
+	body := b.bodyOf(ctx, *q.Bucket, q.Body, *q.ContentLength, q.ChecksumAlgorithm, checksumIn(&q))
 	o, err := in(ctx, b, *q.Bucket, toWrite, func(found *bucket.Bucket) (*bucket.Object, error) {
 		return found.Put(own(*q.Key), body, meta, when)
 	})
 	if err != nil {
-		drain(body)
+		drain(ctx, body)
 		return r, err
 	}
 	b.count(*q.Bucket, func(c *mgmt.S3Counters) { c.Written += uint64(o.Size) })

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/versity/versitygw/s3api"
+	"github.com/versity/versitygw/s3api/controllers"
 	"github.com/versity/versitygw/s3api/middlewares"
 
 	"github.com/gofs/gofs/client/gofs"
@@ -46,6 +47,7 @@ type Config struct {
 type Server struct {
 	log      *slog.Logger
 	pool     atomic.Pointer[pool]
+	revision atomic.Uint64 // of the configuration that has been applied
 	sockets  *sockets
 	volumes  *volumes
 	memory   *bucket.Memory
@@ -70,7 +72,8 @@ func New(cfg Config) (*Server, error) {
 	s.api, err = s3api.New(b, nobody, region, keys, nil, nil, nil, tally{s}, append(b.lifecycleRoutes(nobody, keys),
 		s3api.WithQuiet(), s3api.WithKeepAlive(), s3api.WithAllowAnyRegion(),
 		s3api.WithConcurrencyLimiter(mostConnections, mostRequests),
-		s3api.WithMiddleware("/", s.refuseUnsupported()),
+		s3api.WithMiddleware("/", hurry),
+		s3api.WithMiddleware("/", controllers.WrapMiddleware(s.refuseUnsupported, nil, tally{s})),
 		// s3api can only listen on fixed addresses. It gets a private one, whose listener is exchanged for ours.
 		s3api.WithWrapListener(func(private net.Listener) net.Listener {
 			private.Close()
@@ -108,16 +111,16 @@ func (s *Server) Apply(cfg *mgmt.S3Config) {
 	if err != nil {
 		s.log.Error("cannot use a certificate", "error", err)
 	}
-	s.sockets.listen(cfg)
 	s.pool.Store(p)
+	s.sockets.listen(cfg)
+	s.revision.Store(cfg.Revision)
 	s.volumes.keepOnly(p.hasVolume, &s.running)
 }
 
 // Status describes the Server for the daemon.
 func (s *Server) Status() *mgmt.S3Status {
-	p := s.pool.Load()
-	st := &mgmt.S3Status{Revision: p.revision, Problem: s.sockets.problem()}
-	st.Buckets, st.Unreachable = s.counters.read(p)
+	st := &mgmt.S3Status{Revision: s.revision.Load(), Problem: s.sockets.problem()}
+	st.Buckets, st.Unreachable = s.counters.read(s.pool.Load())
 	return st
 }
 

@@ -33,6 +33,7 @@ func TestObjectsExpire(t *testing.T) {
 		errOf(r.a.putWith("tagged", "x", s3.PutObjectInput{Tagging: new("temp=yes")})),
 		errOf(r.a.putWith("tagged-empty", "", s3.PutObjectInput{Tagging: new("temp=yes")})),
 		r.files.WriteFile("logs/copied", nil, 0o644), r.files.Chtimes("logs/copied", time.Time{}, time.Unix(1, 0)))
+	must(r.a.DeleteObjectTagging(r.Context(), &s3.DeleteObjectTaggingInput{Bucket: one, Key: new("logs/copied")}))
 	r.fails("NoSuchLifecycleConfiguration",
 		errOf(r.a.GetBucketLifecycleConfiguration(r.Context(), &s3.GetBucketLifecycleConfigurationInput{Bucket: one})))
 	r.fails("InvalidArgument", r.a.setRules(types.LifecycleRule{Expiration: afterDays(0)}))

@@ -72,8 +72,9 @@ func (vs *volumes) keepOnly(wanted func(name string) bool, closing *sync.WaitGro
 }
 
 // reach opens a bucket for a user, and notes for the daemon whether it could. If its directory does not exist, it is
-// made for owner, or the error matches fs.ErrNotExist if that is nil.
-func (s *Server) reach(def *mgmt.S3Bucket, user bucket.User, owner func() bucket.User) (b *bucket.Bucket, err error) {
+// made for the user that owner returns. Without one, the error matches fs.ErrNotExist.
+func (s *Server) reach(def *mgmt.S3Bucket, user bucket.User, owner func() *bucket.User) (
+	b *bucket.Bucket, err error) {
 	defer func() { s.counters.noteReach(def.Name, err) }()
 	for again := true; ; again = false {
 		v, err := s.volumes.get(s.life, def.Volume)
@@ -84,8 +85,8 @@ func (s *Server) reach(def *mgmt.S3Bucket, user bucket.User, owner func() bucket
 		switch {
 		case again && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrClosed)):
 			s.volumes.drop(def.Volume, v) // the bricks refuse one from before a snapshot was restored
-		case again && errors.Is(err, fs.ErrNotExist) && owner != nil:
-			if err := bucket.Create(v, def.Path, owner(), s.memory); err != nil {
+		case again && errors.Is(err, fs.ErrNotExist) && owner != nil && owner() != nil:
+			if err := bucket.Create(v, def.Path, *owner(), s.memory); err != nil {
 				return nil, err
 			}
 		case errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.ENOTDIR):

@@ -41,7 +41,8 @@ func (d *daemon) openSite() *site {
 	s := &site{pool: d.pool, cfg: web.Config{Routes: d.routes, State: d.pool.State, Node: d.pool.Self(),
 		CatchUp: d.pool.CatchUp, Hurried: pool.Hurried, Version: d.cfg.Version, Audit: d.auditLog.Add, Log: d.cfg.Log}}
 	if err := s.listen(d.cfg.Web); err != nil {
-		d.cfg.Log.Warn("cannot serve the web page and the REST API", "error", err)
+		d.cfg.Log.Warn("cannot serve the web page and the REST API; if it is for the certificate, S3 shows the pool's",
+			"error", err)
 	}
 	mgmt.LoginCreate.Handle(d.routes, s.createLogin)
 	mgmt.LoginList.Handle(d.routes, s.logins)

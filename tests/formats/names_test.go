@@ -42,8 +42,9 @@ var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go"
 	"internal/rules/jobkind/jobkind.go", "server/adopt/agent.go", "server/brick/level.go",
 	"server/brick/rollback_check.go", "server/mgmt/diskcopy/diskcopy.go", "server/mgmt/pool/saved.go",
 	"server/mgmt/rescue/backup.go", "server/mgmt/rescue/found.go", "server/workers/rebalance/state.go",
-	"s3/bucket/bucket.go", "s3/bucket/directories.go", "s3/bucket/keys.go", "s3/bucket/lock.go", "s3/bucket/object.go",
-	"s3/bucket/parts.go", "s3/bucket/settings.go", "s3/bucket/uploads.go"}
+	"s3/bucket/bucket.go", "s3/bucket/directories.go", "s3/bucket/history.go", "s3/bucket/keys.go", "s3/bucket/lock.go",
+	"s3/bucket/object.go",
+	"s3/bucket/parts.go", "s3/bucket/settings.go", "s3/bucket/state.go", "s3/bucket/uploads.go"}
 
 // packed are the structs that are stored field by field, without names.
 var packed = []string{"client/recovery unsentChange", "client/recovery victim"}

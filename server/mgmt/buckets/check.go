@@ -86,6 +86,8 @@ func CheckCredentials(id, secret string) error {
 		return mgmt.BadRequest("give both the ID and the secret, or neither to get new ones")
 	case !regexp.MustCompile(`^[\w.@+-]{3,128}$`).MatchString(id):
 		return mgmt.BadRequest("the access key ID is not valid; use 3 to 128 letters, digits and . - _ @ +")
+	case strings.HasPrefix(id, "ASIA"):
+		return mgmt.BadRequest("an access key ID that begins with ASIA is that of a temporary credential; use another")
 	case !regexp.MustCompile(`^[ -~]{8,128}$`).MatchString(secret):
 		return mgmt.BadRequest("the secret is not valid; use 8 to 128 printable ASCII characters")
 	}

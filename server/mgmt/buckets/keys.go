@@ -21,7 +21,7 @@ func (sv *Service) createKey(ctx context.Context, q *mgmt.KeyReq) (*mgmt.NewKey,
 	k := &store.S3Key{Name: q.Name, ID: q.ID, Secret: q.Secret, Created: now(), Buckets: q.Buckets,
 		ReadOnly: q.ReadOnly}
 	if k.ID == "" && k.Secret == "" {
-		k.ID, k.Secret = rand.Text()[:idLength], (rand.Text() + rand.Text())[:secretLength]
+		k.ID, k.Secret = ("GF" + rand.Text())[:idLength], (rand.Text() + rand.Text())[:secretLength]
 	} else if err := CheckCredentials(k.ID, k.Secret); err != nil {
 		return nil, err
 	}
