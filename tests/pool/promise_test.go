@@ -87,9 +87,13 @@ func TestPromisesOfArbiter(t *testing.T) {
 		"move around cut-client 0 around snapshot, stop 0 + power 1, power 0 + power 1 + power 2")
 }
 
-func TestPromisesOfSeveralSets(t *testing.T) {
-	runTrial(t, "replica3 sets=2 subtrees ext4 shard trash: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, "+
-		"full 0 + dead-disk 2")
+const faultsOfDisks = "ext4 shard trash: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, full 0 + dead-disk 2"
+
+func TestPromisesOfSeveralSets(t *testing.T) { runTrial(t, "replica3 sets=2 subtrees "+faultsOfDisks) }
+
+func TestPromisesOfWideDirectories(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "replica3 sets=2 "+faultsOfDisks)
 }
 
 func TestPromisesOfSubtrees(t *testing.T) {
