@@ -17,7 +17,7 @@ MODIFIED := $(if $(shell git --no-optional-locks status --porcelain 2>/dev/null)
 STAMP     = -X main.version=$(VERSION) -X main.commit=$(COMMIT)$(MODIFIED:%=-%)
 BUILD     = build -buildvcs=false
 
-.PHONY: all build s3 csi demo demo-stop unit test test-all upgrade-test record race bench bench-all soak sim model lint man install uninstall clean
+.PHONY: all build s3 csi demo demo-stop unit test test-all upgrade-test record race bench bench-all bench-s3 soak sim model lint man install uninstall clean
 .PHONY: binary package images chart bom release site
 
 all: build
@@ -122,6 +122,12 @@ bench: deps-bench build
 # All the other workloads, beside GlusterFS and the bare disk; half an hour or more a round. It changes no document.
 bench-all: deps-bench-all build
 	$(GO) run ./tests/bench -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
+
+# The S3 server beside MinIO, SeaweedFS and Garage, which come from conda-forge. It changes no document. One row:
+# make bench-s3 ROUNDS=1 BENCHFLAGS='-only "^memory: PUT 4 KiB, 16" -systems gofs'
+bench-s3: deps-bench-s3 build
+	dist/rigs.sh s3servers
+	PATH="$(abspath bin/rigs/s3servers/bin):$$PATH" $(GO) run ./tests/bench -s3 -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
 
 # Runs fresh seeds of the simulation for a time, and saves shrunk failures in bin/sim-failures (see docs/design/simulation.md).
 # Also: make sim TIME=5m PROFILE=rough,dense WORKERS=1 MATCH='far-arbiter yes'

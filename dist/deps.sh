@@ -1,5 +1,5 @@
 #!/bin/sh
-# deps.sh demo|test|test-all|bench|bench-all|model|site installs the programs which that target of the Makefile uses, and no others.
+# deps.sh demo|test|test-all|bench|bench-all|bench-s3|model|site installs the programs which that target of the Makefile uses, and no others.
 # It does nothing if they are all present. Where it cannot install them (no apt-get, or not root) it names them,
 # prints the command that would, and fails. No service of a package that it installs is started or left enabled.
 set -eu
@@ -7,16 +7,16 @@ set -eu
 # Each row has a program (or the pattern of an absolute path), its Debian package, its Fedora package ("-" if there is
 # none) and the targets that use it. test-all also uses everything that test does.
 table='
-mount            mount                    util-linux                     demo,test,bench,bench-all
-setsid           util-linux               util-linux                     demo,test,bench,bench-all
-mkfs.xfs         xfsprogs                 xfsprogs                       demo,test,bench,bench-all
+mount            mount                    util-linux                     demo,test,bench,bench-all,bench-s3
+setsid           util-linux               util-linux                     demo,test,bench,bench-all,bench-s3
+mkfs.xfs         xfsprogs                 xfsprogs                       demo,test,bench,bench-all,bench-s3
 mkfs.btrfs       btrfs-progs              btrfs-progs                    test
 getfattr         attr                     attr                           demo,test,bench,bench-all
-fusermount3      fuse3                    fuse3                          test,bench,bench-all
+fusermount3      fuse3                    fuse3                          test,bench,bench-all,bench-s3
 fio              fio                      fio                            test,bench-all
 git              git                      git                            test,bench,bench-all
 glusterd         glusterfs-server         glusterfs-server               test,bench,bench-all
-ip               iproute2                 iproute                        test,bench,bench-all
+ip               iproute2                 iproute                        test,bench,bench-all,bench-s3
 ps               procps                   procps-ng                      test,bench,bench-all
 rsync            rsync                    rsync                          test,bench-all
 sqlite3          sqlite3                  sqlite                         test,bench,bench-all
@@ -32,6 +32,7 @@ mfsmount         moosefs-client           -                              bench
 sshd             openssh-server           openssh-server                 bench-all
 logrotate        logrotate                logrotate                      test
 mkfs.ext4        e2fsprogs                e2fsprogs                      test
+chattr           e2fsprogs                e2fsprogs                      bench-s3
 python3          python3                  python3                        test
 setfacl          acl                      acl                            test
 chromedriver     chromium-driver          chromedriver                   test-all
@@ -81,8 +82,8 @@ present() {
 
 target=${1:-}
 case $target in
-demo | test | test-all | bench | bench-all | model | site) ;;
-*) say "usage: deps.sh demo|test|test-all|bench|bench-all|model|site" && exit 2 ;;
+demo | test | test-all | bench | bench-all | bench-s3 | model | site) ;;
+*) say "usage: deps.sh demo|test|test-all|bench|bench-all|bench-s3|model|site" && exit 2 ;;
 esac
 
 programs="" debian="" fedora="" debian_only=""

@@ -1,6 +1,7 @@
 #!/bin/sh
 # rigs.sh [debian] [kubernetes] [sidecars] [applications] [s3clients] downloads and builds what tests/rigs needs, and the
 # S3 clients of tests/pool; by default all of it. The tests cannot do it themselves, because they have no network.
+# rigs.sh s3servers downloads the peers of make bench-s3.
 #
 # The first run takes about ten minutes. The results (2 GB) are kept in ~/.cache/gofs, which all working trees share
 # and which is safe to delete, and are linked from bin/rigs.
@@ -15,6 +16,7 @@ conda_packages="kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-clien
 applications="cryptsetup kmod udev libvirt-daemon-system openssh-server qemu-system-x86 qemu-utils"
 applications="$applications acl attr postgresql restic s3cmd sqlite3"
 s3_clients="awscli=2.36.47 boto3=1.43.107 rclone=1.73.3 restic=0.18.1 s3cmd=2.4.0"
+s3_servers="garage=2.2.0 minio-server=2025.01.20.14.49.07 seaweedfs=4.18"
 
 # The root filesystem of the machines. The mount namespace keeps an interrupted run from leaving /proc mounted in it.
 debian() {
@@ -34,6 +36,8 @@ kubernetes() { from_conda_forge "$1" "$conda_packages"; }
 
 # Debian's awscli and boto3 are too old to send checksums in trailers, as current ones do by default.
 s3clients() { from_conda_forge "$1" "$s3_clients"; }
+
+s3servers() { from_conda_forge "$1" "$s3_servers"; }
 
 # The chart's sidecar programs, compiled without optimization to save time, and the definitions of snapshot resources.
 sidecars() {
@@ -74,6 +78,7 @@ for part; do
 	sidecars) prepare sidecars "$(cat dist/sidecars/go.mod)" ;;
 	applications) prepare applications "$applications $(readlink bin/rigs/debian)" ;;
 	s3clients) prepare s3clients "$s3_clients" ;;
-	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars] [applications] [s3clients]" >&2 && exit 2 ;;
+	s3servers) prepare s3servers "$s3_servers" ;;
+	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars] [applications] [s3clients] [s3servers]" >&2 && exit 2 ;;
 	esac
 done

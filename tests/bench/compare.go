@@ -184,7 +184,7 @@ func comparisonTurns(all []system, wanted func(string) bool, o options, res *res
 func forgivingPeers(s system, res *results, turn func() error) error {
 	rollBack := res.checkpoint(s)
 	err := turn()
-	if _, ours := s.(*gofsSystem); err == nil || ours {
+	if _, ours := s.(*gofsSystem); err == nil || ours || s.name() == "gofs" {
 		return err
 	}
 	fmt.Fprintf(os.Stderr, "%s has failed, so its turn starts over: %v\n", s.name(), err)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -153,12 +154,19 @@ func (d *disks) dropCaches() error {
 }
 
 // bytesRead returns how many bytes have been read from all the disks.
-func (d *disks) bytesRead() (n int64) {
+func (d *disks) bytesRead() int64 { return d.counter(2) * 512 }
+
+// flushes returns how often all the disks have been told to flush their caches.
+func (d *disks) flushes() int64 { return d.counter(15) }
+
+// counter adds up a column of the kernel's statistics of the disks.
+func (d *disks) counter(column int) (n int64) {
 	for _, device := range d.devices {
-		var requests, merged, sectors int64
 		text, _ := os.ReadFile("/sys/block/" + filepath.Base(device.Name()) + "/stat")
-		fmt.Sscan(string(text), &requests, &merged, &sectors)
-		n += sectors * 512
+		if columns := strings.Fields(string(text)); column < len(columns) {
+			v, _ := strconv.ParseInt(columns[column], 10, 64)
+			n += v
+		}
 	}
 	return n
 }

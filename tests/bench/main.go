@@ -2,11 +2,12 @@
 // says about speed comes from it.
 //
 // Disks are loop devices whose images lie in memory. A run has network, mount and PID namespaces of its own, and uses
-// addresses that exist only there. docs/reference/benchmarks.md has the results and the method. There are two sets of
+// addresses that exist only there. docs/reference/benchmarks.md has the results and the method. There are three sets of
 // workloads:
 //
 //	go run ./tests/bench -compare    # make bench: a few rows over a link, beside GlusterFS, CephFS and MooseFS
 //	go run ./tests/bench             # make bench-all: all the others, beside GlusterFS and the bare disk
+//	go run ./tests/bench -s3         # make bench-s3: the S3 server, beside MinIO, SeaweedFS and Garage
 //
 // A full comparison replaces the chart and the figures in README.md and docs/reference/benchmarks.md. To do only that,
 // from a saved run:
@@ -59,6 +60,18 @@
 //	-systems gofs,unchecked                  what checksums cost
 //	-only ^small -systems gateway,gluster    GlusterFS's client through a gateway
 //	-only rebalance -large 1024              needs memory for three times -large MiB
+//
+// # make bench-s3
+//
+// Each system has three nodes with a disk each, first in memory and then with hard disks' timing. Clients use the nodes
+// in turn, begin requests for three seconds, and verify every download. On hard disks each object is read at most once,
+// after its data has left the page cache, and nothing is listed. The rows "peak memory" and "page" are for gofs alone.
+// Some values for BENCHFLAGS:
+//
+//	-only '^memory: PUT 4 KiB, 16' -systems gofs -profile DIR    one row, with a perf recording
+//	-only '^hard disks' -systems gofs,garage                     on some of gofs, minio, seaweedfs and garage
+//	-systems gofs,seaweedfs-sync                                 SeaweedFS on files with synchronous writes
+//	-scale 0.05                                                  a quick check that everything runs
 package main
 
 import (
@@ -87,7 +100,7 @@ const (
 
 // options are the flags of a run.
 type options struct {
-	compare             bool
+	compare, s3         bool
 	rounds              int
 	scale               float64
 	only, systems, gofs string
@@ -109,8 +122,9 @@ func main() {
 	slowdisk.ServeIfOrdered()
 	o := options{plain: os.Getenv("GOFS_PLAIN") != ""}
 	flag.BoolVar(&o.compare, "compare", false, "run the comparison of make bench, not the workloads of make bench-all")
+	flag.BoolVar(&o.s3, "s3", false, "run the comparison of make bench-s3, on "+s3Systems)
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each workload is run on each system")
-	flag.Float64Var(&o.scale, "scale", 1, "multiplies the size of the comparison's workloads, and of the interfaces'")
+	flag.Float64Var(&o.scale, "scale", 1, "multiplies the size of the comparisons' workloads, and of the interfaces'")
 	flag.StringVar(&o.only, "only", "", "run only workloads whose name matches")
 	flag.StringVar(&o.systems, "systems", "", "which of "+comparedSystems+" (the default with -compare); without it "+
 		"also tuned,unchecked,gateway,plain,tls (default "+otherSystems+")")
@@ -125,6 +139,9 @@ func main() {
 	flag.IntVar(&o.sizes.names, "names", 100000, "how many names are listed on three subvolumes")
 	saved := flag.String("redraw", "", "measure nothing; regenerate the chart and table from this saved run")
 	flag.Parse()
+	if o.s3 {
+		o.compare, o.systems = false, cmp.Or(o.systems, s3Systems)
+	}
 	if o.compare {
 		o.systems = cmp.Or(o.systems, comparedSystems)
 	}
@@ -203,12 +220,18 @@ func run(o options) error {
 	}
 	res := newResults(all)
 	var turns []turn
-	if o.compare {
+	switch {
+	case o.s3:
+		if err := connectNodes(); err != nil {
+			return err
+		}
+		turns = s3Turns(all, re.MatchString, o, res)
+	case o.compare:
 		if err := localOriginals.write(o.scale); err != nil {
 			return err
 		}
 		turns = comparisonTurns(all, re.MatchString, o, res)
-	} else {
+	default:
 		for _, s := range all {
 			turns = append(turns, turn{name: s.name(), size: 1, run: func() error {
 				return withSystem(s, layout{sets: 1, copies: 2}, func(d *disks) error {
@@ -225,9 +248,12 @@ func run(o options) error {
 		return err
 	}
 	rep.Rows = res.reportRows()
-	if o.compare {
+	switch {
+	case o.s3:
+		fmt.Print(s3Table(res.systems, rep.Rows), s3Differences)
+	case o.compare:
 		fmt.Print(rep.tables())
-	} else {
+	default:
 		res.print(os.Stdout)
 	}
 	return o.finish(rep)
@@ -235,6 +261,9 @@ func run(o options) error {
 
 // chosenSystems returns the systems of the run, if all of them can take part.
 func (o options) chosenSystems(bin string) (all []system, err error) {
+	if o.s3 {
+		return o.chosenObjectStores(bin)
+	}
 	for name := range strings.SplitSeq(o.systems, ",") {
 		s, err := newSystem(name, bin)
 		if err != nil {
