@@ -42,12 +42,19 @@ func s3Commands() []command {
 			help:     "choose whether anybody may download a bucket's objects without a key",
 			run:      (*cli).bucketSet,
 			examples: []string{"s3 bucket set photos public"}},
+		{pattern: "s3 help",
+			help: "display help for S3 commands", local: true, run: (*cli).s3Help,
+			examples: []string{"s3 help"}},
 		{pattern: "s3 key create <NAME> " + keyBuckets + " [read-only] [user " + keyUser + "] " +
 			"[id <ID> secret-file <FILE>]",
 			help: "create an access key, or enter an existing one (FILE may be -)",
 			run:  (*cli).keyCreate, featured: true,
 			examples: []string{"s3 key create app photos", "s3 key create viewer photos,downloads read-only user 33:33",
 				"s3 key create backup photos id minio-backup secret-file secret.txt"}},
+		{pattern: "s3 key delete <KEYNAME>",
+			help:     "the same as s3 key revoke",
+			run:      (*cli).keyRevoke,
+			examples: []string{"s3 key delete app"}},
 		{pattern: "s3 key list",
 			help:     "list the access keys, without their secrets",
 			run:      (*cli).keyList,
@@ -69,6 +76,11 @@ func s3Commands() []command {
 		all[i].group, all[i].noXML = groupS3, true
 	}
 	return all
+}
+
+func (c *cli) s3Help(context.Context, grammar.Args) error {
+	c.helpOf("gofs s3 commands", s3Commands())
+	return nil
 }
 
 // s3Changed prints how a change has ended. After a success, details returns the warnings and what follows that word.
@@ -94,6 +106,10 @@ func (c *cli) s3Done(command string, r *mgmt.S3Reply, err error) error {
 func (c *cli) bucketCreate(ctx context.Context, args grammar.Args) error {
 	q := &mgmt.BucketReq{Name: args.Get("<NAME>"), Public: args.Has("public")}
 	q.Volume, q.Path, _ = strings.Cut(args.GetOr("<VOLNAME:/PATH>", args.Get("<VOLNAME>")), ":")
+	if strings.Contains(q.Volume, "/") {
+		return fmt.Errorf("s3 bucket create: failed: %s is not a volume's name. Give the volume and the directory "+
+			"in it, as in vol:/photos, and not a path on a mount", q.Volume)
+	}
 	r, err := mgmt.BucketCreate.Call(ctx, c.conn, q)
 	return c.s3Changed("bucket create", r, err, func() ([]string, string) {
 		return r.Warnings, fmt.Sprintf(": %s is %s:%s\nEndpoint: %s\nNext, give an application a key: "+
@@ -104,7 +120,8 @@ func (c *cli) bucketCreate(ctx context.Context, args grammar.Args) error {
 func (c *cli) bucketDelete(ctx context.Context, args grammar.Args) error {
 	r, err := mgmt.BucketDelete.Call(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<BUCKET>")})
 	return c.s3Changed("bucket delete", r, err, func() ([]string, string) {
-		return r.Warnings, fmt.Sprintf(": %s is no longer served; its files stay in %s:%s", r.Name, r.Volume, r.Path)
+		return r.Warnings, fmt.Sprintf(": %s is no longer served; its files stay in %s:%s\n"+
+			"Its keys have lost it. For a new bucket of that name, use: gofs s3 key set", r.Name, r.Volume, r.Path)
 	})
 }
 

@@ -49,6 +49,7 @@ type S3Bucket struct {
 	Public bool `json:"public,omitempty"`
 	// LockMode is that of the locks which objects can have on its volume: GOVERNANCE or COMPLIANCE, or "" for none.
 	LockMode string `json:"lockMode,omitempty"`
+	Stopped  bool   `json:"stopped,omitempty"` // its volume is not started
 }
 
 // An S3Key is the credential of an application.

@@ -18,6 +18,9 @@ type User struct {
 
 // A Bucket is one user's view of a bucket. It is made for a request, and is safe for concurrent use.
 type Bucket struct {
+	// Locks says that the volume has features.worm-object-lock. The caller of Open sets it.
+	Locks bool
+
 	user User
 	// tree is the bucket's directory for that user, and root the same for root.
 	tree, root *gofs.Volume
@@ -33,7 +36,11 @@ func Open(v *gofs.Volume, dir string, user User, memory *Memory) (*Bucket, error
 	if err != nil {
 		return nil, err
 	}
-	return (&Bucket{root: root, path: dir, memory: memory, opened: &atomic.Pointer[Bucket]{}}).as(user), nil
+	b := &Bucket{root: root, path: dir, memory: memory, opened: &atomic.Pointer[Bucket]{}}
+	if _, err := b.state(); unlessGone(err) != nil {
+		return nil, err
+	}
+	return b.as(user), nil
 }
 
 func (b *Bucket) as(user User) *Bucket {

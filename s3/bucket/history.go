@@ -181,9 +181,24 @@ func (b *Bucket) getEarlier(key, version string, current *Object) (*OpenObject, 
 	o, err := openObject(v, historyOf(key)+places[i].name(), key)
 	if o == nil {
 		return nil, cmp.Or(err, errNoSuch(key, version))
+	} else if b.refile(o.Object, places[i]) {
+		o.Close()
+		return nil, errNoSuch(key, version)
 	}
 	o.place, o.Version = places[i], version
 	return o, nil
+}
+
+// refile reports whether the file of an entry has been written since it got its place p. A mount can do that while the
+// file is also current. It is another version then, and refile gives the entry that one's name if it can.
+func (b *Bucket) refile(o *Object, p place) bool {
+	if o.place.position == p.position || o.was != p.position && p.position[16:] != placeOf(o.info).position[16:] {
+		return false
+	}
+	if st, err := b.state(); err == nil && b.keep(o) == nil {
+		st.root.Remove(entryPath(o.Key, p))
+	}
+	return true
 }
 
 func markerAt(key string, p place) *Object {

@@ -251,9 +251,10 @@ func (w *walk) describeEarlier() error {
 	lookups.SetLimit(lookupsAtOnce)
 	for i, o := range objects {
 		if o.info == nil && !o.Marker {
-			lookups.Go(func() (err error) {
-				if objects[i], _, err = lookIn(w.history, historyOf(o.Key)+o.place.name(), o.Key); objects[i] != nil {
-					objects[i].place, objects[i].Version = o.place, o.Version
+			lookups.Go(func() error {
+				found, _, err := lookIn(w.history, historyOf(o.Key)+o.place.name(), o.Key)
+				if objects[i] = nil; found != nil && !w.refile(found, o.place) {
+					objects[i], found.place, found.Version = found, o.place, o.Version
 				}
 				return err
 			})

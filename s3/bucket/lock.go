@@ -72,6 +72,15 @@ func (b *Bucket) settingsFromTop() (*Settings, error) {
 	return s, json.Unmarshal(text, s.Lock)
 }
 
+// CheckLock returns an error that matches ErrDamaged if new versions are to be locked, and the volume cannot do that.
+func (b *Bucket) CheckLock(s *Settings) error {
+	if b.Locks || s.Lock.until(time.Now()).IsZero() {
+		return nil
+	}
+	return fmt.Errorf("%w: it has a default retention, but features.worm-object-lock is off in its volume. Turn that "+
+		"on, or put a configuration of object lock without a rule", ErrDamaged)
+}
+
 // SetVersioning enables or suspends it.
 func (b *Bucket) SetVersioning(status types.BucketVersioningStatus) error {
 	return b.Configure(func(s *Settings) error {

@@ -36,7 +36,8 @@ type Object struct {
 	place    place // in the key's history
 	upload   string
 	sealed   bool
-	recorded bool // the file has the size and mtime of its record
+	was      string // the position in its record, even if the file has changed since
+	recorded bool   // the file has the size and mtime of its record
 }
 
 // A Digest is what has been computed from the bytes of an object or a part.
@@ -122,7 +123,7 @@ func describe(key string, info fs.FileInfo, stored []byte) *Object {
 
 // believe takes from a record what still holds for the object's file.
 func (o *Object) believe(r *record) {
-	o.Digest = Digest{ETag: opaqueETag(o.info), Opaque: true}
+	o.Digest, o.was = Digest{ETag: opaqueETag(o.info), Opaque: true}, r.Version
 	if o.recorded = r.ETag != "" && r.Size == o.Size && r.Mtime.Equal(o.Modified); !o.recorded {
 		o.ContentType, o.Tags = r.ContentType, r.Tags // clients keep times and digests among the rest
 		return

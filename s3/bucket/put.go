@@ -218,6 +218,8 @@ func (d *draft) replace(r *record, when Condition) (*Settings, error) {
 		s, err := d.Settings()
 		if err != nil {
 			return nil, err
+		} else if err := d.CheckLock(s); err != nil {
+			return nil, err
 		}
 		version, err := d.nextVersion(r.Version, current, s)
 		if err == nil && (try == 0 || version != r.Version) {

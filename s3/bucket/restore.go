@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"io/fs"
@@ -37,17 +38,18 @@ func (b *Bucket) restore(key string, p place, replaced fs.FileInfo) error {
 
 // linkEntry returns a draft that is a link to an entry of a key's history. It is not open.
 func (b *Bucket) linkEntry(key string, p place) (*draft, error) {
+	st, err := b.state()
+	if err != nil {
+		return nil, err
+	}
 	dir, name := split(key)
 	d := &draft{Bucket: b, key: key, name: draftName(name, rand.Text())}
-	var err error
 	d.dir, err = b.createIn(b.root, dir, b.makeImplied, func(in *directory) error {
-		info, err := b.entry(key, p)
-		if isGone(err) {
-			return gofs.ErrChanged
-		} else if err != nil {
-			return err
+		o, _, err := lookIn(st.root, entryPath(key, p), key)
+		if o == nil || b.refile(o, p) {
+			return cmp.Or(err, gofs.ErrChanged)
 		}
-		return in.LinkSame(info, d.name)
+		return in.LinkSame(o.info, d.name)
 	})
 	return d, err
 }

@@ -13,8 +13,8 @@ import (
 // nobody else may enter. Root acts on what it finds there, and the bucket's owner can rename it at any moment. So it is
 // opened once for a request, checked, and then never reached through its name.
 
-// ErrDamaged matches the error for a bucket whose state cannot be believed.
-var ErrDamaged = errors.New("the bucket's state is damaged")
+// ErrDamaged matches the error for a bucket that needs its administrator. The error says why, also to clients.
+var ErrDamaged = errors.New("the bucket cannot be used")
 
 // state returns the bucket's state as a tree of its own, for root. The error matches fs.ErrNotExist if it has none,
 // which is so until the first change through S3.

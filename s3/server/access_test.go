@@ -74,7 +74,7 @@ func TestKeyActsAsItsUser(t *testing.T) {
 	must(ann.PutObject(r.Context(), &s3.PutObjectInput{Bucket: two, Key: new("k")}))
 
 	r.ok(r.files.Chown(".gofs-s3", 1000, 1000))
-	r.fails("InternalError", r.a.put("k", ""))
+	r.fails("InvalidBucketState", r.a.put("k", ""))
 }
 
 func TestPublicBucketAndPresignedURLs(t *testing.T) {

@@ -71,6 +71,8 @@ func (p *pool) admit(ctx context.Context, name string, n need) (*mgmt.S3Bucket, 
 		return def, key, nil
 	case def.Public && n == toGet:
 		return def, nil, nil
+	case key != nil:
+		return nil, nil, denied("This key does not have the bucket. On a server, gofs s3 key set can give it that.")
 	}
 	return nil, nil, s3err.GetAPIError(s3err.ErrAccessDenied)
 }
@@ -118,6 +120,11 @@ func (b *backend) explain(name string, err error) error {
 		return nil
 	case isS3:
 		return refused
+	case errors.Is(err, bucket.ErrDamaged):
+		return s3err.APIError{Code: "InvalidBucketState", Description: err.Error(), HTTPStatusCode: http.StatusConflict}
+	case errors.Is(err, errStopped):
+		return s3err.APIError{Code: "ServiceUnavailable", HTTPStatusCode: http.StatusServiceUnavailable,
+			Description: "The bucket's volume is stopped. On a server, run: gofs volume start"}
 	case errors.Is(err, fs.ErrPermission):
 		return denied("The permissions of the files do not allow this to the user as whom the request acts.")
 	case errors.Is(err, syscall.EROFS):

@@ -16,13 +16,15 @@ import (
 
 // counters has what the Server reports of its buckets, by their names in the configuration.
 type counters struct {
-	mu          sync.Mutex // guards the rest
-	use         map[string]*mgmt.S3Counters
-	unreachable map[string]string
+	mu  sync.Mutex // guards the rest
+	use map[string]*mgmt.S3Counters
+	// unreachable is from the last attempt to open a bucket, and unfit from the last check of its settings.
+	unreachable, unfit map[string]string
 }
 
 func newCounters() *counters {
-	return &counters{use: map[string]*mgmt.S3Counters{}, unreachable: map[string]string{}}
+	return &counters{use: map[string]*mgmt.S3Counters{}, unreachable: map[string]string{},
+		unfit: map[string]string{}}
 }
 
 func (c *counters) add(bucket string, count func(*mgmt.S3Counters)) {
@@ -34,14 +36,14 @@ func (c *counters) add(bucket string, count func(*mgmt.S3Counters)) {
 	count(c.use[bucket])
 }
 
-// noteReach takes the result of opening a bucket. A directory that has yet to be made is no problem.
-func (c *counters) noteReach(bucket string, err error) {
+// note puts a result into one of the maps of problems. A directory that has yet to be made is none.
+func (c *counters) note(problems map[string]string, bucket string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		delete(c.unreachable, bucket)
+		delete(problems, bucket)
 	} else {
-		c.unreachable[bucket] = err.Error()
+		problems[bucket] = err.Error()
 	}
 }
 
@@ -50,14 +52,18 @@ func (c *counters) read(p *pool) (use map[string]mgmt.S3Counters, unreachable ma
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.use, func(name string, _ *mgmt.S3Counters) bool { return p.buckets[name] == nil })
-	maps.DeleteFunc(c.unreachable, func(name, _ string) bool { return p.buckets[name] == nil })
+	unreachable = map[string]string{}
+	for _, problems := range []map[string]string{c.unfit, c.unreachable} {
+		maps.DeleteFunc(problems, func(name, _ string) bool { return p.buckets[name] == nil })
+		maps.Copy(unreachable, problems)
+	}
 	use = map[string]mgmt.S3Counters{}
 	for name, u := range c.use {
 		snapshot := *u
 		snapshot.Requests = maps.Clone(u.Requests)
 		use[name] = snapshot
 	}
-	return use, maps.Clone(c.unreachable)
+	return use, unreachable
 }
 
 // tally is the metrics.Manager to which s3api reports each request.

@@ -80,7 +80,11 @@ func (b *backend) PutObjectLockConfiguration(ctx context.Context, name string, t
 	}
 	period := cmp.Or(config.DefaultRetention, &types.DefaultRetention{})
 	return b.change(ctx, name, func(found *bucket.Bucket) error {
-		if err := b.checkMode(name, string(period.Mode)); err != nil {
+		s, err := found.Settings()
+		if err == nil && (s.Lock == nil || config.DefaultRetention != nil) { // a default can always be removed
+			err = b.checkMode(name, string(period.Mode))
+		}
+		if err != nil {
 			return err
 		}
 		return found.SetLock(bucket.Lock{Days: aws.ToInt32(period.Days), Years: aws.ToInt32(period.Years)})

@@ -71,7 +71,7 @@ func TestLockedVersionOutlastsEverybody(t *testing.T) {
 	_, extended, err := r.a.getWith("d/k", s3.GetObjectInput{VersionId: &id})
 	r.equal([]any{*extended.ETag, err}, []any{etagOf("precious"), nil})
 	r.ok(r.files.Rename(".gofs-s3", "hidden"))
-	r.fails("InternalError", errOf(r.a.delete("d/k")))
+	r.fails("InvalidBucketState", errOf(r.a.delete("d/k")))
 	r.ok(r.files.Rename("hidden", ".gofs-s3"))
 
 	u := r.a.begin("d/k", s3.CreateMultipartUploadInput{ChecksumAlgorithm: "CRC32"})
@@ -120,4 +120,15 @@ func TestLockedNullVersionIsOne(t *testing.T) {
 	r.ok(r.a.setLock("", 0), r.a.retain("k", "GOVERNANCE", time.Now().Add(time.Hour)))
 	must(r.a.delete("k", *must(r.b.putWith("k", "new", s3.PutObjectInput{})).VersionId))
 	r.equal([]any{r.b.get("k"), r.b.versions(1)}, "[old [{k null false true}]]")
+}
+
+func TestNoUploadStaysUnlocked(t *testing.T) {
+	r := newLockRig(t, "relax", 30)
+	r.config.Buckets[0].LockMode, r.config.Buckets[1].Stopped = "", true
+	r.apply()
+	r.fails("InvalidBucketState", r.a.put("k", "x"))
+	r.fails("ServiceUnavailable", errOf(r.a.ListObjects(r.Context(), &s3.ListObjectsInput{Bucket: two})))
+	r.servers[1].checkBuckets()
+	r.equal([]any{r.b.list("", "", 9), len(r.servers[1].Status().Unreachable)}, "[[] 2]")
+	r.ok(r.a.setLock("", 0), r.a.put("k", "x"))
 }

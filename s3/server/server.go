@@ -88,7 +88,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("cannot serve: %w", err)
 	}
 	s.running.Go(func() { s.every(2*time.Second, s.sockets.retry) })
-	s.running.Go(func() { s.every(30*time.Second, s.checkBuckets) })
+	s.running.Go(func() { s.every(5*time.Second, s.checkBuckets) })
 	s.running.Go(func() { s.every(10*time.Minute, s.sweepBuckets) })
 	return s, nil
 }

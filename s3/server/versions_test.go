@@ -116,9 +116,14 @@ func TestVersionsAndMounts(t *testing.T) {
 	must(r.a.delete("k", r.a.versions(1)[0].id))
 	r.equal([]any{r.b.story(), string(must(r.files.ReadFile("k")))}, "[[1 mounted] 1]")
 
+	// The version that has come back is the same file as its entry in the history.
+	id = *r.a.head("k").VersionId
+	r.ok(r.files.WriteFile("k", []byte("edited"), 0o644))
+	r.equal([]any{r.b.get("k", id), r.b.story()}, "[NoSuchVersion [edited mounted]]")
+
 	// A key's history does not keep its name from becoming a directory.
 	r.ok(errOf(r.a.delete("k")), r.a.put("k/x", "x"), r.a.put("k/x", "y"))
-	r.equal(r.b.story(), "[- 1 mounted y x]")
+	r.equal(r.b.story(), "[- edited mounted y x]")
 }
 
 func TestConcurrentUploadsKeepEveryVersion(t *testing.T) {

@@ -71,11 +71,16 @@ func (vs *volumes) keepOnly(wanted func(name string) bool, closing *sync.WaitGro
 	}
 }
 
+var errStopped = errors.New("its volume is stopped")
+
 // reach opens a bucket for a user, and notes for the daemon whether it could. If its directory does not exist, it is
 // made for the user that owner returns. Without one, the error matches fs.ErrNotExist.
 func (s *Server) reach(def *mgmt.S3Bucket, user bucket.User, owner func() *bucket.User) (
 	b *bucket.Bucket, err error) {
-	defer func() { s.counters.noteReach(def.Name, err) }()
+	defer func() { s.counters.note(s.counters.unreachable, def.Name, err) }()
+	if def.Stopped {
+		return nil, errStopped
+	}
 	for again := true; ; again = false {
 		v, err := s.volumes.get(s.life, def.Volume)
 		if err != nil {
@@ -91,8 +96,11 @@ func (s *Server) reach(def *mgmt.S3Bucket, user bucket.User, owner func() *bucke
 			}
 		case errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.ENOTDIR):
 			return nil, fmt.Errorf("%w: its path leads through a symbolic link or a file", bucket.ErrDamaged)
+		case err != nil:
+			return nil, err
 		default:
-			return b, err
+			b.Locks = def.LockMode != ""
+			return b, nil
 		}
 	}
 }
@@ -103,10 +111,14 @@ func (s *Server) checkBuckets() {
 	var checks sync.WaitGroup
 	for _, def := range s.pool.Load().buckets {
 		checks.Go(func() {
+			var fault error
 			if b, err := s.reach(def, bucket.User{}, nil); err == nil {
-				_, err = b.Settings()
-				s.counters.noteReach(def.Name, err)
+				var settings *bucket.Settings
+				if settings, fault = b.Settings(); fault == nil {
+					fault = b.CheckLock(settings)
+				}
 			}
+			s.counters.note(s.counters.unfit, def.Name, fault)
 		})
 	}
 	checks.Wait()

@@ -109,7 +109,7 @@ func Describe(s *store.State) []mgmt.S3Bucket {
 func describe(s *store.State, b *store.Bucket) mgmt.S3Bucket {
 	d := mgmt.S3Bucket{Name: b.Name, Volume: b.Volume, Path: b.Path, Created: b.Created, Public: b.Public}
 	if v := s.Volumes[b.Volume]; v != nil {
-		d.LockMode = volgen.ObjectLockMode(volfiles.Definition(v))
+		d.LockMode, d.Stopped = volgen.ObjectLockMode(volfiles.Definition(v)), v.Status != store.Started
 	}
 	return d
 }

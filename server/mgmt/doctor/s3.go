@@ -38,10 +38,13 @@ func (e *exam) unreachableBuckets(n *mgmt.NodeHealth, look mgmt.Remedy) {
 		i := slices.IndexFunc(e.Buckets, func(b mgmt.S3Bucket) bool { return b.Name == name })
 		return i < 0 || !e.isAvailable(e.Buckets[i].Volume)
 	})
+	for i, name := range names {
+		names[i] = name + " (" + why[name] + ")"
+	}
 	if len(names) > 0 {
 		e.find(mgmt.Warning, "s3-unreachable", about{node: n.Host},
-			fmt.Sprintf("The S3 server on %s cannot reach some buckets, although their volumes are online: %s (%s).",
-				n.Host, some(names), why[names[0]]), look)
+			fmt.Sprintf("The S3 server on %s cannot reach some buckets, although their volumes are online: %s.",
+				n.Host, some(names)), look)
 	}
 }
 
