@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/versity/versitygw/s3err"
@@ -176,13 +177,35 @@ func explainPath(err error) error {
 // prune removes a directory and its parents as far as they are implied and empty. What it fails to remove is left to
 // the sweep.
 func (b *Bucket) prune(dir string) {
-	for ; dir != ""; dir, _ = split(dir) {
+	for ; dir != "" && !b.isOccupied(dir); dir, _ = split(dir) {
 		names, err := b.root.ListXattr(dir)
 		if err != nil || !slices.Contains(names, impliedXattr) || slices.Contains(names, recordXattr) ||
 			b.root.Remove(dir) != nil {
 			return
 		}
 	}
+}
+
+// isOccupied reports whether a directory is known to have a name in it. An rmdir that fails would cost each deletion as
+// much again, since it takes locks on all bricks. So one name is remembered, and usually looking that up is enough.
+func (b *Bucket) isOccupied(dir string) bool {
+	at := b.path + "/" + dir // if another volume has that too, the name is merely not found
+	if name, ok := b.memory.occupants.Get(at); ok {
+		if _, err := b.root.Lstat(dir + name); err == nil {
+			return true
+		}
+	}
+	f, err := b.root.Open(dir)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	entries, _ := f.ScanDir(256)
+	if len(entries) > 0 { // clients delete in the order of the keys
+		last := slices.MaxFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
+		b.memory.occupants.Add(at, last.Name())
+	}
+	return len(entries) > 0
 }
 
 // mayChange returns nil if the user may create and remove the names in a directory, or could make it.

@@ -34,7 +34,8 @@ const (
 
 // A Memory is what a server keeps between requests, for all its buckets. It is safe for concurrent use.
 type Memory struct {
-	durable *lru.Cache[inode, struct{}] // directories whose names have been synced
+	durable   *lru.Cache[inode, struct{}] // directories whose names have been synced
+	occupants *lru.Cache[string, string]  // a name that was in the directory with this path
 
 	mu    sync.Mutex // guards the rest
 	names *simplelru.LRU[listed, *sortedNames]
@@ -58,6 +59,7 @@ type sortedNames struct {
 func NewMemory() *Memory {
 	m := &Memory{}
 	m.durable, _ = lru.New[inode, struct{}](1 << 16) // these fail only for a size of 0
+	m.occupants, _ = lru.New[string, string](1 << 12)
 	m.names, _ = simplelru.NewLRU(1<<12, func(_ listed, n *sortedNames) { m.bytes -= n.bytes })
 	return m
 }

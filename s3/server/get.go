@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +21,7 @@ import (
 
 // An object is read in pieces of readBytes, or of crowdedReadBytes beyond manyDownloads at a time. A download is sent
 // after its request has ended, so mostRequests does not bound their memory.
-const readBytes, crowdedReadBytes, manyDownloads = 512 << 10, 32 << 10, 128
+const readBytes, crowdedReadBytes, manyDownloads = 1 << 20, 32 << 10, 64
 
 // get opens a version of an object. With an error it may return a delete marker.
 func (b *backend) get(ctx context.Context, name, key, version string, n need) (*bucket.OpenObject, error) {
@@ -44,15 +43,21 @@ func (b *backend) GetObject(ctx context.Context, q *s3.GetObjectInput) (*s3.GetO
 	if b.downloads.Add(1) > manyDownloads {
 		piece = min(piece, crowdedReadBytes)
 	}
-	r.Body = download{bufio.NewReaderSize(io.NewSectionReader(o.File, offset, length), int(piece)), o, b}
+	r.Body = download{io.NewSectionReader(o.File, offset, length), max(piece, 1), o, b}
 	b.count(*q.Bucket, func(c *mgmt.S3Counters) { c.Read += uint64(length) })
 	return r, nil
 }
 
 type download struct {
-	*bufio.Reader
+	io.Reader
+	piece  int64 // in bytes
 	object *bucket.OpenObject
 	of     *backend
+}
+
+// WriteTo hides the ReadFrom of w, which would read and send 4 KiB at a time.
+func (d download) WriteTo(w io.Writer) (int64, error) {
+	return io.CopyBuffer(struct{ io.Writer }{w}, d.Reader, make([]byte, d.piece))
 }
 
 func (d download) Close() error {
