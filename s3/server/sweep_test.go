@@ -25,6 +25,10 @@ func (r *rig) sweep(days int) (bucket.Swept, error) {
 	return b.SweepIfDue(time.Now().Add(time.Duration(days) * (24*time.Hour + time.Minute)))
 }
 
+func below(prefix string) *types.LifecycleRuleFilter {
+	return &types.LifecycleRuleFilter{Prefix: &prefix}
+}
+
 func afterDays(days int32) *types.LifecycleExpiration { return &types.LifecycleExpiration{Days: &days} }
 
 func TestObjectsExpire(t *testing.T) {
@@ -40,7 +44,7 @@ func TestObjectsExpire(t *testing.T) {
 	r.fails("NotImplemented",
 		r.a.setRules(types.LifecycleRule{Transitions: []types.Transition{{StorageClass: "GLACIER"}}}))
 	r.ok(r.a.setRules(
-		types.LifecycleRule{Filter: &types.LifecycleRuleFilter{Prefix: new("logs/")}, Expiration: afterDays(2)},
+		types.LifecycleRule{Filter: below("logs/"), Expiration: afterDays(2)},
 		types.LifecycleRule{Expiration: afterDays(1), Filter: &types.LifecycleRuleFilter{
 			And: &types.LifecycleRuleAndOperator{Tags: []types.Tag{{Key: new("temp"), Value: new("yes")}},
 				ObjectSizeGreaterThan: new(int64(0))}}}))
@@ -61,10 +65,10 @@ func TestVersionsExpire(t *testing.T) {
 	r := newRig(t)
 	r.a.setVersioning("Enabled")
 	r.ok(r.a.put("a", "1"), r.a.put("a", "2"), r.a.put("a", "3"), r.a.put("b", "4"), errOf(r.a.delete("b")),
-		r.a.setRules(types.LifecycleRule{Prefix: new("a"),
+		r.a.setRules(types.LifecycleRule{Filter: below("a"),
 			NoncurrentVersionExpiration: &types.NoncurrentVersionExpiration{
 				NoncurrentDays: new(int32(1)), NewerNoncurrentVersions: new(int32(1))}},
-			types.LifecycleRule{Prefix: new("b"),
+			types.LifecycleRule{Filter: below("b"),
 				Expiration:                  &types.LifecycleExpiration{ExpiredObjectDeleteMarker: new(true)},
 				NoncurrentVersionExpiration: &types.NoncurrentVersionExpiration{NoncurrentDays: new(int32(2))}},
 			types.LifecycleRule{Expiration: afterDays(3)}))
@@ -88,7 +92,7 @@ func TestSweepRemovesWhatIsLeftOver(t *testing.T) {
 	r := newRig(t)
 	r.ok(r.a.put("d/k", ""), r.files.WriteFile("d/.k.gofs-s3-DEAD", nil, 0o644), errOf(r.a.delete("d/k")),
 		r.files.Mkdir("empty", 0o755), r.files.WriteFile(".k.rsync1", nil, 0o644),
-		r.a.setRules(types.LifecycleRule{Prefix: new("soon"),
+		r.a.setRules(types.LifecycleRule{Filter: below("soon"),
 			AbortIncompleteMultipartUpload: &types.AbortIncompleteMultipartUpload{DaysAfterInitiation: new(int32(2))}}))
 	r.a.begin("soon", s3.CreateMultipartUploadInput{})
 	r.a.begin("late/k", s3.CreateMultipartUploadInput{})
