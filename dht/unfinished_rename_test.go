@@ -128,7 +128,9 @@ func TestLateRepairOfRename(t *testing.T) {
 // A client that walks a tree has the names from its listings, and looks the directories up only by their GFIDs.
 func TestLookupByGFIDFinishesRename(t *testing.T) {
 	eachOldHashed(t, func(t *testing.T, u *unfinishedRename) {
-		_, err := newDHT(t, u.subs).Lookup(ctx, &fop.LookupReq{Req: req(), GFID: u.g})
+		look(t, u.c, fop.RootGFID, u.to) // which cannot move the copy yet
+		u.c.links[1].SetRule(nil)
+		_, err := u.c.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: u.g})
 		must(t, err)
 		for i, sub := range u.subs {
 			if got := look(t, sub, fop.RootGFID, u.to, u.from); !maps.Equal(got, tree{u.to: u.g}) {

@@ -188,14 +188,17 @@ func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fo
 // That finds a copy under any name, and a client which takes its names from listings may never look one up. The caller
 // holds no lock. A failure is left to the next lookup.
 func (t *Tree) FinishRename(ctx context.Context, found *fop.LookupReply) {
-	g, record := found.Iatt.GFID, layout.ReadRename(found.Xattrs)
-	c := t.vol.Inodes.Get(g)
-	if record.Number == 0 || c == nil || c.Marked || !t.vol.AllUp() ||
-		record.LeadsTo(fop.Link{Parent: c.Parent, Name: c.Name}) { // it has been looked up by that name
+	g, number := found.Iatt.GFID, layout.ReadRename(found.Xattrs).Number
+	if last, _ := t.finished.Get(g); number == 0 || number == last || IsSole(found) || !t.vol.AllUp() {
 		return
 	}
-	if _, home, err := t.findCopies(ctx, g); err == nil && home.Name != "" {
+	places, home, err := t.findCopies(ctx, g)
+	if err != nil || home.Name == "" {
+		return
+	} else if slices.ContainsFunc(places, func(at fop.Link) bool { return at.Name != "" && at != home }) {
 		t.lookupName(ctx, home, subvols.Operation{})
+	} else {
+		t.finished.Add(g, number)
 	}
 }
 

@@ -22,6 +22,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
@@ -50,6 +52,9 @@ type Tree struct {
 	byGFID   bool        // option randomize-hash-range-by-gfid
 	subtrees bool        // SubtreesOption
 
+	// finished has the number of the last rename of which FinishRename has found nothing left, by directory.
+	finished *lru.Cache[fop.GFID, uint64]
+
 	hasSole     bool                            // SoleOption is set, so sole directories may exist
 	makesSole   bool                            // SoleOption
 	soleLayouts []atomic.Pointer[layout.Layout] // by subvolume; see soleInode
@@ -59,6 +64,9 @@ type Tree struct {
 // New reads the options that concern directories.
 func New(vol *subvols.Volume, opts xlator.Options) (t *Tree, err error) {
 	t = &Tree{vol: vol}
+	if t.finished, err = lru.New[fop.GFID, uint64](4096); err != nil {
+		return nil, err
+	}
 	if t.Optimize, err = opts.Bool("lookup-optimize", true); err != nil {
 		return nil, err
 	}
