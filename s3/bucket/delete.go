@@ -99,7 +99,7 @@ func (b *Bucket) hide(key string, s *Settings, when Condition) (Deletion, error)
 	current, err := b.toDelete(key, when)
 	if err != nil {
 		return Deletion{}, err
-	} else if err := b.mayChange(dir); err != nil {
+	} else if err := cmp.Or(b.mayChange(dir), b.mayDropNull(key, s)); err != nil {
 		return Deletion{}, err
 	}
 	last, err := b.lastPosition(key, current)
@@ -149,7 +149,7 @@ func (b *Bucket) deleteVersion(key, version string, when Condition) (Deletion, e
 	} else if info, err := b.entry(key, places[i]); err != nil && !isGone(err) {
 		return done, err
 	} else if err == nil {
-		if err := b.mayDestroy(dir, info); err != nil {
+		if err := b.mayDestroyEarlier(dir, info); err != nil {
 			return done, err
 		} else if err := b.dropEntry(key, places[i]); err != nil {
 			return done, err
@@ -173,6 +173,38 @@ func (b *Bucket) mayDestroy(dir string, file fs.FileInfo) error {
 	info, err := b.root.Lstat("/" + dir)
 	if isNoObject(err) || err == nil && info.Mode()&fs.ModeSticky != 0 && statOf(info).Uid != b.user.UID {
 		return fs.ErrPermission
+	}
+	return err
+}
+
+// mayDestroyEarlier is mayDestroy for an entry of a history. The user may have made its directory anew since, so the
+// mirror of the old one has to agree.
+func (b *Bucket) mayDestroyEarlier(dir string, file fs.FileInfo) error {
+	if err := b.mayDestroy(dir, file); err != nil || dir == "" || b.user.UID == statOf(file).Uid {
+		return err
+	}
+	v, err := b.versions()
+	if err == nil {
+		err = v.Access(dir, toWrite|toSearch)
+	}
+	return unlessGone(err)
+}
+
+// mayDropNull returns nil if the user may destroy a key's earlier "null" version, or if the settings keep that.
+func (b *Bucket) mayDropNull(key string, s *Settings) error {
+	if s.Versioning != types.BucketVersioningStatusSuspended {
+		return nil
+	}
+	dir, _ := split(key)
+	places, err := b.entries(key)
+	for _, p := range places {
+		if err == nil && p.null && !p.marker {
+			var info fs.FileInfo
+			if info, err = b.entry(key, p); err == nil {
+				err = b.mayDestroyEarlier(dir, info)
+			}
+			err = unlessGone(err)
+		}
 	}
 	return err
 }

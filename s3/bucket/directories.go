@@ -210,8 +210,7 @@ func (b *Bucket) isOccupied(dir string) bool {
 
 // mayChange returns nil if the user may create and remove the names in a directory, or could make it.
 func (b *Bucket) mayChange(dir string) error {
-	const writeAndSearch = 3
-	err := b.tree.Access("/"+dir, writeAndSearch)
+	err := b.tree.Access("/"+dir, toWrite|toSearch)
 	if above, _ := split(dir); isNoObject(err) && dir != "" {
 		return b.mayChange(above)
 	}

@@ -255,7 +255,10 @@ func (b *Bucket) makeMirror(st *Bucket, dir string) error {
 	} else if err != nil {
 		return err
 	}
-	return st.makeOwned(dir, info.Mode().Perm(), User{statOf(info).Uid, statOf(info).Gid})
+	if err := st.makeOwned(dir, info.Mode().Perm(), User{statOf(info).Uid, statOf(info).Gid}); err != nil {
+		return err
+	}
+	return st.root.Chmod(dir, info.Mode().Perm()) // without the umask
 }
 
 // entryPath returns that of an entry in the state.

@@ -57,18 +57,18 @@ func (b *Bucket) SetLock(l Lock) error {
 // owner could hide the locked versions by renaming the state, and so would an "rm -rf" that leaves nothing but them.
 const lockedXattr = "trusted.gofs.s3.locked"
 
-// settingsFromTop returns those of a bucket without a file of settings.
-func (b *Bucket) settingsFromTop() (*Settings, error) {
+// withLockFromTop returns settings that have no Lock, with the one in lockedXattr if there is any.
+func (b *Bucket) withLockFromTop(s *Settings) (*Settings, error) {
 	text, err := b.root.GetXattr(".", lockedXattr)
 	if errors.Is(err, syscall.ENODATA) {
-		return &Settings{}, nil
+		return s, nil
 	} else if err != nil {
 		return nil, err
 	} else if _, err := b.state(); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: it has object lock, but %s in its directory is gone. If that was renamed, give "+
 			"it its name back, and otherwise run setfattr -x %s on the directory", ErrDamaged, stateName, lockedXattr)
 	}
-	s := &Settings{Versioning: types.BucketVersioningStatusEnabled, Lock: &Lock{}}
+	s.Versioning, s.Lock = types.BucketVersioningStatusEnabled, &Lock{}
 	return s, json.Unmarshal(text, s.Lock)
 }
 
@@ -155,7 +155,7 @@ func (b *Bucket) retain(o *OpenObject, until time.Time) error {
 	}
 	if isShort() {
 		return s3err.APIError{Code: "InvalidBucketState", HTTPStatusCode: http.StatusConflict, Description: "The " +
-			"object is stored, but not locked. Its volume needs the option features.worm-object-lock."}
+			"object cannot be locked. Its volume needs the option features.worm-object-lock."}
 	} else if err != nil {
 		return err
 	}

@@ -106,7 +106,6 @@ func (w *walk) names(dir string) ([]string, error) {
 		w.remembers = true
 		return names, nil
 	}
-	const readAndSearch = 5
 	var names []string
 	add := func(name, suffix string) {
 		key := dir + name + suffix
@@ -114,7 +113,7 @@ func (w *walk) names(dir string) ([]string, error) {
 			names = append(names, name+suffix)
 		}
 	}
-	err := w.tree.Access("/"+dir, readAndSearch)
+	err := w.tree.Access("/"+dir, toRead|toSearch)
 	if err == nil {
 		err = scan(w.tree, dir, func(e fs.DirEntry) {
 			if e.IsDir() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -172,7 +173,16 @@ func (d *draft) publish(r record, when Condition) (*Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	return o, d.retainNew(o, r.RetainUntil, s)
+	if err := d.retainNew(o, r.RetainUntil, s); err != nil {
+		// A multipart upload has lost its draft, so there the version stays, and a repeated request locks it.
+		if r.Upload == "" {
+			if _, stays := d.Delete(o.Key, o.Version, nil); stays == nil {
+				return nil, err
+			}
+		}
+		return nil, fmt.Errorf("the object is stored, but not locked: %v", err) // not wrapped, since it is no refusal
+	}
+	return o, nil
 }
 
 // retainNew locks a version that has just been made, until the time that its upload has asked for, or else as the
@@ -218,7 +228,7 @@ func (d *draft) replace(r *record, when Condition) (*Settings, error) {
 		s, err := d.Settings()
 		if err != nil {
 			return nil, err
-		} else if err := d.CheckLock(s); err != nil {
+		} else if err := cmp.Or(d.CheckLock(s), d.mayDropNull(d.key, s)); err != nil {
 			return nil, err
 		}
 		version, err := d.nextVersion(r.Version, current, s)

@@ -12,6 +12,9 @@ import (
 	"github.com/gofs/gofs/client/gofs"
 )
 
+// The arguments of Volume.Access.
+const toRead, toWrite, toSearch = 4, 2, 1
+
 // An OpenObject stays what it is, even if its key is replaced or deleted.
 type OpenObject struct {
 	*Object
@@ -43,7 +46,10 @@ func (b *Bucket) Get(key, version string) (*OpenObject, error) {
 
 func (b *Bucket) get(key, version string, s *Settings) (*OpenObject, error) {
 	if version != "" && s.Lock != nil && !isDirKey(key) { // a mount can change the current file, but no sealed copy
-		if o, err := b.getEarlier(key, version, nil); !errors.Is(err, s3err.GetAPIError(s3err.ErrNoSuchVersion)) {
+		if err := b.tree.Access(key, toRead); errors.Is(err, fs.ErrPermission) {
+			return nil, err
+		} else if o, err := b.getEarlier(key, version, nil); !errors.Is(err,
+			s3err.GetAPIError(s3err.ErrNoSuchVersion)) {
 			return o, err
 		}
 	}
@@ -97,9 +103,8 @@ func openObject(v *gofs.Volume, name, key string) (*OpenObject, error) {
 
 // look is lookIn for the current object of a key. That has its true version even if the user cannot read its record.
 func (b *Bucket) look(key string) (*Object, fs.FileInfo, error) {
-	const read = 4
 	o, info, err := lookIn(b.tree, key, key)
-	if o == nil || o.recorded || isDirKey(key) || !errors.Is(b.tree.Access(key, read), fs.ErrPermission) {
+	if o == nil || o.recorded || isDirKey(key) || !errors.Is(b.tree.Access(key, toRead), fs.ErrPermission) {
 		return o, info, err
 	}
 	whole, info, err := lookIn(b.root, key, key)
@@ -130,6 +135,11 @@ func (b *Bucket) SetTags(key, version string, tags map[string]string) error {
 		return err
 	}
 	defer o.Close()
+	if was := (place{position: o.was}); isPosition(o.was) { // the new record will not show that any more
+		if _, err := b.entry(key, was); err == nil {
+			b.refile(o.Object, was)
+		}
+	}
 	r := o.record()
 	if r.Tags = tags; !o.Retention.Until.IsZero() { // its sealed copy would keep the old ones
 		return errLocked()

@@ -36,7 +36,7 @@ func (b *Bucket) Settings() (*Settings, error) {
 		f, err = st.root.Open(settingsName)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return b.settingsFromTop()
+		return b.withLockFromTop(s)
 	} else if err != nil {
 		return nil, err
 	}
@@ -50,6 +50,8 @@ func (b *Bucket) Settings() (*Settings, error) {
 	} else if err := json.Unmarshal(text, s); err != nil {
 		return nil, fmt.Errorf("%w: %s in its directory cannot be read (%v). Correct it, or remove it and set the "+
 			"bucket up again", ErrDamaged, stateName+"/"+settingsName, err)
+	} else if s.Lock == nil {
+		return b.withLockFromTop(s)
 	}
 	return s, nil
 }

@@ -41,7 +41,7 @@ func (b *Bucket) state() (*Bucket, error) {
 func (b *Bucket) stateForChange() (*Bucket, error) {
 	st, err := b.state()
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := b.settingsFromTop(); err != nil {
+		if _, err := b.withLockFromTop(&Settings{}); err != nil {
 			return nil, err
 		} else if err := b.root.Mkdir(stateName, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err

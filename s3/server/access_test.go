@@ -127,11 +127,16 @@ func TestCORS(t *testing.T) {
 func TestVersionsOfOthersAreSafe(t *testing.T) {
 	r := newRig(t)
 	ann := r.client("ann", 0)
+	r.ok(r.a.put("roots/k", "first"))
 	r.a.setVersioning("Enabled")
 	id := *must(r.a.putWith("roots/k", "precious", s3.PutObjectInput{})).VersionId
 	r.ok(r.files.Chown(".", 1000, 1000), errOf(r.a.delete("roots/k")))
 	r.fails("AccessDenied", errOf(ann.delete("roots/k", id))) // although its directory has gone
-	r.equal(r.a.get("roots/k", id), "precious")
+	r.ok(ann.put("roots/x", ""))
+	ann.setVersioning("Suspended")
+	r.fails("AccessDenied", errOf(ann.delete("roots/k", id)), errOf(ann.delete("roots/k")), ann.put("roots/k", ""))
+	r.equal([]any{r.a.get("roots/k", id), r.a.get("roots/k", "null")}, "[precious first]")
+	ann.setVersioning("Enabled")
 
 	id = *must(r.a.putWith("k", "unreadable", s3.PutObjectInput{})).VersionId
 	r.ok(r.files.Chmod("k", 0o600), ann.put("k", "new"))

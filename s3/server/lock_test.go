@@ -120,6 +120,9 @@ func TestLockedNullVersionIsOne(t *testing.T) {
 	r.ok(r.a.setLock("", 0), r.a.retain("k", "GOVERNANCE", time.Now().Add(time.Hour)))
 	must(r.a.delete("k", *must(r.b.putWith("k", "new", s3.PutObjectInput{})).VersionId))
 	r.equal([]any{r.b.get("k"), r.b.versions(1)}, "[old [{k null false true}]]")
+	r.ok(r.files.Chmod("k", 0o600), r.files.WriteFile(".gofs-s3/settings.json", []byte("{}"), 0o644))
+	r.equal(r.client("ann", 0).get("k", "null"), "AccessDenied")
+	r.fails("AccessDenied", errOf(r.a.delete("k", "null")))
 }
 
 func TestNoUploadStaysUnlocked(t *testing.T) {

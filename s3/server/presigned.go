@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/versity/versitygw/s3api/utils"
 
 	base "github.com/versity/versitygw/backend"
 
@@ -15,8 +16,11 @@ import (
 // Some SDKs move the headers of a presigned request into its query, where the signature covers them, and where s3api
 // does not look for them.
 
-// addQuery adds the metadata and tags in a request's query to meta.
+// addQuery adds the metadata and tags in a request's query to meta. The signature of a form does not cover that.
 func addQuery(ctx context.Context, meta *bucket.Meta) (err error) {
+	if ctx.Value(string(utils.ContextKeyObjectPostResult)) != nil {
+		return nil
+	}
 	for name, value := range wire(ctx).QueryArgs().All() {
 		option, isOption := amzOption(name)
 		if key, ok := strings.CutPrefix(option, "meta-"); ok && isOption {

@@ -72,11 +72,13 @@ func TestUploadFromAForm(t *testing.T) {
 			must(form.CreateFormFile("file", "name"))
 		}
 		r.ok(form.WriteField("submit", "Upload"), form.Close())
-		reply, _ := r.request("POST", r.url(0)+"/one", body.String(), "Content-Type", form.FormDataContentType())
+		reply, _ := r.request("POST", r.url(0)+"/one?x-amz-meta-unsigned=1", body.String(),
+			"Content-Type", form.FormDataContentType())
 		return reply.StatusCode
 	}
-	r.equal([]any{post("private"), post("public-read"), r.b.get("k") == file, *r.b.head("k").ETag},
-		[]any{204, 501, true, etagOf(file)})
+	r.equal([]any{post("private"), post("public-read"), r.b.get("k") == file, *r.b.head("k").ETag,
+		r.b.head("k").Metadata},
+		[]any{204, 501, true, etagOf(file), "map[]"})
 }
 
 func TestRevokedKeyCannotFinishItsUpload(t *testing.T) {

@@ -120,6 +120,12 @@ func TestVersionsAndMounts(t *testing.T) {
 	id = *r.a.head("k").VersionId
 	r.ok(r.files.WriteFile("k", []byte("edited"), 0o644))
 	r.equal([]any{r.b.get("k", id), r.b.story()}, "[NoSuchVersion [edited mounted]]")
+	id = *must(r.a.putWith("t", "1", s3.PutObjectInput{})).VersionId
+	must(r.a.delete("t", *must(r.a.delete("t")).VersionId))
+	r.ok(r.files.WriteFile("t", []byte("edited"), 0o644))
+	must(r.a.DeleteObjectTagging(r.Context(), &s3.DeleteObjectTaggingInput{Bucket: one, Key: new("t")}))
+	r.equal(r.b.get("t", id), "NoSuchVersion")
+	must(r.a.delete("t", *r.a.head("t").VersionId))
 
 	// A key's history does not keep its name from becoming a directory.
 	r.ok(errOf(r.a.delete("k")), r.a.put("k/x", "x"), r.a.put("k/x", "y"))

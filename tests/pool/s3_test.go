@@ -247,13 +247,11 @@ func TestS3WithoutSpace(t *testing.T) {
 	p.mount("vol")
 	old, large := []byte("old"), content("large", 3<<20)
 	p.check(p.through[0].Put("kept", old))
-	refusesLarge := func(without string) {
+	refusesLarge := func(code string) {
 		t.Helper()
 		for _, err := range []error{p.through[0].Put("new", large), p.through[1].Put("kept", large),
 			p.through[2].PutParts("kept", large)} {
-			if code := s3client.Code(err); code == "" || code == "InternalError" {
-				t.Errorf("without %s, an upload gives %v; want an error that names the cause", without, err)
-			}
+			p.refused(code, err)
 		}
 		p.serves("kept", old)
 		p.lists("kept")
@@ -279,7 +277,7 @@ func TestS3WithoutSpace(t *testing.T) {
 			return "the quota does not apply"
 		})
 	}
-	refusesLarge("quota")
+	refusesLarge("QuotaExceeded")
 	p.nodes[0].Do("volume quota vol remove /photos")
 	takesLarge()
 
@@ -287,7 +285,7 @@ func TestS3WithoutSpace(t *testing.T) {
 		n.fill()
 	}
 	large = content("larger", 12<<20) // than what the last deletion may still free
-	refusesLarge("space")
+	refusesLarge("InsufficientStorage")
 	p.Sh("rm %s %s", p.nodes[0].Path("bricks/filler"), p.nodes[1].Path("bricks/filler"))
 	takesLarge()
 }
