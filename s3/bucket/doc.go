@@ -11,14 +11,11 @@
 //  2. A change is on the disks before it is confirmed, and so are the directories that lead to it.
 //  3. A change that depends on what a key names is a compare-and-swap in the bricks. The servers share no memory and
 //     no lock on a key, so one that stalls or dies holds up no other, and a mount is just another writer. Only the
-//
-// parts of one multipart upload, and the changes of one
-//
-//	   retention, wait for each other.
-//	4. A record's digests are believed only while the file has the size, mtime and last writer for which they were
-//	   made. Any other file has an opaque ETag, which changes with its ctime.
-//	5. No path leads through a symbolic link, and no key has a reserved name in it.
-//	6. The user's permissions decide. Only the bucket's own state is changed as root, and only once they have.
+//     parts of one multipart upload, and the changes of one retention, wait for each other.
+//  4. A record's digests are believed only while the file has the size, mtime and last writer for which they were
+//     made. Any other file has an opaque ETag, which changes with its ctime.
+//  5. No path leads through a symbolic link, and no key has a reserved name in it.
+//  6. The user's permissions decide. Only the bucket's own state is changed as root, and only once they have.
 //
 // # Example
 //

@@ -168,11 +168,11 @@ func (d *draft) publish(r record, when Condition) (*Object, error) {
 	if err = d.dir.sync(); err == nil && s.Versioning == types.BucketVersioningStatusSuspended {
 		err = d.dropNull(d.key, place{})
 	}
-	o := &Object{Key: d.key, Size: r.Size, Modified: r.Mtime, Digest: r.Digest, Meta: r.Meta,
-		Version: cmp.Or(r.Version, nullVersion), Latest: true}
 	if err != nil {
 		return nil, err
 	}
+	o := &Object{Key: d.key, Size: r.Size, Modified: r.Mtime, Digest: r.Digest, Meta: r.Meta,
+		Version: cmp.Or(r.Version, nullVersion), Latest: true}
 	if err := d.retainNew(o, r.RetainUntil, s); err != nil {
 		// A multipart upload has lost its draft, so there the version stays, and a repeated request locks it.
 		if r.Upload == "" {
