@@ -23,19 +23,16 @@ func (b *Bucket) Delete(key, version string, when Condition) (Deletion, error) {
 	if b.checkKey(key) != nil {
 		return Deletion{}, when.check(nil)
 	}
-	s, err := b.Settings()
-	switch {
-	case err != nil:
-		return Deletion{}, err
-	case (s.Versioning == "" || isDirKey(key)) && version != "" && version != nullVersion:
-		return Deletion{Version: version}, nil
-	case isDirKey(key):
-		return Deletion{Version: version}, b.deleteFolder(key, when)
-	}
 	for range mostTries {
 		var done Deletion
-		switch s, err = b.Settings(); {
+		s, err := b.Settings()
+		switch {
 		case err != nil:
+			return Deletion{}, err
+		case (s.Versioning == "" || isDirKey(key)) && version != "" && version != nullVersion:
+			return Deletion{Version: version}, nil
+		case isDirKey(key):
+			return Deletion{Version: version}, b.deleteFolder(key, when)
 		case s.Versioning == "":
 			done, err = Deletion{Version: version}, b.deleteOnly(key, when)
 		case version == "":
